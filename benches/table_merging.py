@@ -91,7 +91,7 @@ def measure(programs: Programs, plan: Plan) -> Blocks:
             (cluster, bucket): [] for bucket in BUCKETS for cluster in (today, previous)
         }
         for cluster, bucket in costs:
-            resolver = "" if bucket == "siblings" else f"--resolver {bucket}"
+            resolver = "" if bucket == "siblings" else f"--resolver {bucket} --edits=false"
             cluster.run(f"bucket create {bucket} {ONE_COPY} {resolver}")
         for first in range(0, plan.rounds * plan.merges, plan.merges):
             for (cluster, bucket), rounds in costs.items():

@@ -106,6 +106,7 @@ async fn create_buckets(node: &Connection) -> Result<()> {
         let request = proto::CreateBucketRequest {
             bucket: bucket.to_owned(),
             properties,
+            allow_unlawful: false,
         };
         node.buckets().create(request).await?;
     }

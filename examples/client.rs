@@ -51,6 +51,7 @@ async fn create_carts(client: &Client) -> Result<(), Error> {
     };
     let properties = Properties {
         resolver: Some(resolver),
+        edits: Some(false), // These carts only grow.
         ..Properties::default()
     };
     client.ensure_bucket("carts", properties).await

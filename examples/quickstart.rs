@@ -65,6 +65,7 @@ async fn create_bucket(channel: Channel) -> anyhow::Result<()> {
     let request = CreateBucketRequest {
         bucket: BUCKET.to_owned(),
         properties: None,
+        allow_unlawful: false,
     };
     match BucketsClient::new(channel).create(request).await {
         Ok(reply) => {

@@ -57,7 +57,7 @@ def rejoin(cluster: Cluster, *arguments: str) -> subprocess.CompletedProcess[str
 def create_buckets(cluster: Cluster) -> None:
     for arguments in (
         ("plugin", "push", str(REPOSITORY / "plugins/bin/shopping-cart.wasm")),
-        ("bucket", "create", "carts", "--resolver", "shopping-cart"),
+        ("bucket", "create", "carts", "--resolver", "shopping-cart", "--edits=false"),
         ("bucket", "create", "notes"),
     ):
         done = rejoin(cluster, *arguments)

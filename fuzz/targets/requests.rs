@@ -250,6 +250,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let create = proto::CreateBucketRequest {
         bucket: carts(),
         properties: Some(properties),
+        allow_unlawful: false,
     };
     let dry_run = proto::DryRunRequest {
         bucket: carts(),

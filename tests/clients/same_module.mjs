@@ -102,6 +102,7 @@ async function createBucket (plugin, moreProperties) {
   const properties = {
     n: 1,
     ack: 'ACK_BUFFERED',
+    edits: false,
     mergeOnPut: false,
     resolver: { plugin: progress.at(-1).pushed.plugin.digest },
     resolverLimits: { wallMs: 2000, fuelPerSecond: 1e12 },

@@ -82,6 +82,7 @@ class Bucket:
         properties = buckets_pb2.Properties(
             n=1,
             ack=kv_pb2.ACK_BUFFERED,
+            edits=False,
             merge_on_put=False,
             resolver=dict(plugin=upload(channel, (ROOT / plugin).read_bytes())),
             resolver_limits=dict(wall_ms=2000, fuel_per_second=10**12),

@@ -807,6 +807,7 @@ async fn the_audit_log_and_the_caller_call_a_request_by_the_same_name() {
     let asked = proto::CreateBucketRequest {
         bucket: "new".to_owned(),
         properties: Some(callers::of_one_node()),
+        allow_unlawful: false,
     };
     let asked = admin.connection.request(asked);
     let created = admin.connection.buckets().create(asked).await;
@@ -850,6 +851,7 @@ async fn what_cannot_be_written_down_is_not_done() {
     let asked = || proto::CreateBucketRequest {
         bucket: "late".to_owned(),
         properties: Some(callers::of_one_node()),
+        allow_unlawful: false,
     };
     let refused = admin
         .try_create(asked())
@@ -1030,6 +1032,7 @@ async fn without_an_access_file_everybody_may_do_everything_and_nothing_is_writt
                 resolver: Some(unbound),
                 ..callers::of_one_node()
             }),
+            allow_unlawful: false
         })
         .await
         .is_err_and(|status| told(status.code()) == Told::Admitted)

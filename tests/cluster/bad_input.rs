@@ -548,6 +548,7 @@ async fn create(node: &Node, bucket: &str, properties: proto::Properties) -> Res
     let asked = proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
         properties: Some(properties),
+        allow_unlawful: false,
     };
     node.try_create(asked).await.map(|_| ())
 }

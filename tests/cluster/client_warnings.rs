@@ -9,22 +9,10 @@ use tracing::instrument::WithSubscriber as _;
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn warnings_of_gets_and_updates_are_logged() {
+async fn warnings_of_updates_and_of_existing_buckets_are_logged() {
     let harness = Harness::of(1).await;
-    harness.edit(&format!("bucket create carts --n 1 --resolver shopping-cart --ancestors 2 --merge-on-put false --value-bytes-warn 100 {PATIENT}")).await;
+    harness.edit(&format!("bucket create carts --n 1 --resolver shopping-cart --edits=false --ancestors 2 --merge-on-put false --value-bytes-warn 100 {PATIENT}")).await;
     let carts = connect(&harness).await.bucket("carts");
-
-    // One writer gets further ahead of the other than the bucket retains ancestors.
-    let milk = r#"{"items":{"milk":1}}"#;
-    carts.put("k", milk).await.expect("stored");
-    let first = carts.get("k").await.expect("the cart");
-    for _ in 0..3 {
-        let read = carts.get("k").await.expect("the cart");
-        let put = carts.put("k", r#"{"items":{}}"#).context(read.context);
-        put.await.expect("stored");
-    }
-    let late = carts.put("k", r#"{"items":{"jam":1,"milk":1}}"#);
-    late.context(first.context).await.expect("stored");
 
     let log = tempfile::NamedTempFile::new().expect("a file");
     let logger = tracing_subscriber::fmt().with_writer(log.reopen().expect("the log"));
@@ -32,13 +20,9 @@ async fn warnings_of_gets_and_updates_are_logged() {
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let logged = || std::fs::read_to_string(log.path()).expect("the log");
     async {
-        carts.get("k").await.expect("the cart");
-        assert_eq!(logged().matches("--edits").count(), 1, "{}", logged());
-
         let large = format!(r#"{{"items":{{"{}":1}}}}"#, "x".repeat(100));
         let change = |_: &[Value]| Ok::<_, Error>(large.clone());
         carts.update("k", change).await.expect("updated");
-        assert_eq!(logged().matches("--edits").count(), 2, "{}", logged());
         assert!(logged().contains("warns above 100"), "{}", logged());
 
         let client = connect(&harness).await;
@@ -47,6 +31,7 @@ async fn warnings_of_gets_and_updates_are_logged() {
                 n: Some(1),
                 resolver: Some(bound(resolver)),
                 ancestors: Some(ancestors),
+                edits: Some(false),
                 ..proto::Properties::default()
             };
             client

@@ -245,6 +245,7 @@ async fn plugins_buckets_and_the_cluster_speak_json() {
         "carts",
         "--resolver",
         "shopping-cart",
+        "--edits=false",
         "--w",
         "3",
     ];
@@ -266,7 +267,14 @@ async fn plugins_buckets_and_the_cluster_speak_json() {
     let unbound = shell.line(&unbound).await;
     assert_eq!(unbound["changed"]["resolver"]["new"], json!(null));
     assert_eq!(unbound["changed"]["policy"]["new"], json!("siblings"));
-    let bound = ["bucket", "set", "carts", "--resolver", short];
+    let bound = [
+        "bucket",
+        "set",
+        "carts",
+        "--resolver",
+        short,
+        "--edits=false",
+    ];
     assert_eq!(
         shell.line(&bound).await["changed"]["policy"]["new"],
         json!("resolver")
@@ -685,7 +693,14 @@ async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line(
         "--resolver-limit",
         "memory_bytes=4MiB",
     ];
-    let create = ["bucket", "create", "carts", "--resolver", "shopping-cart"];
+    let create = [
+        "bucket",
+        "create",
+        "carts",
+        "--resolver",
+        "shopping-cart",
+        "--edits=false",
+    ];
     let shown = ["--merge-on-put", "false"];
     let made = shell.line(&[&create[..], &shown, &limits].concat()).await;
     assert_eq!(made["resolver_limits"]["wall_ms"], 500);
@@ -694,7 +709,14 @@ async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line(
         (&made["validator_limits"], &made["validator_warns"]),
         (&Value::Null, &json!(false))
     );
-    let beyond = ["bucket", "create", "other", "--resolver", "shopping-cart"];
+    let beyond = [
+        "bucket",
+        "create",
+        "other",
+        "--resolver",
+        "shopping-cart",
+        "--edits=false",
+    ];
     let refused = shell
         .error(
             exit::REFUSED,

@@ -74,7 +74,7 @@ async fn both_roles_are_bound_together_and_the_hint_names_the_ancestors() {
     push(&harness, "page.js", source).await;
     for line in [
         "bucket create b --n 1 --resolver both --validator both --ancestors 2",
-        "bucket create c --n 1 --resolver shopping-cart",
+        "bucket create c --n 1 --resolver shopping-cart --edits=false",
         "bucket create d --n 1 --resolver page --edits",
     ] {
         let said = warnings(&harness, line).await;

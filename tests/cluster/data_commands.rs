@@ -246,7 +246,7 @@ async fn shipped_plugin_is_bound_by_name_with_params_that_have_a_byte_order_mark
     let params = folder.path().join("params.json");
     std::fs::write(&params, "\u{feff}{}\r\n").unwrap();
     let bucket = format!(
-        "docs --resolver json-merge --resolver-params {}",
+        "docs --resolver json-merge --edits=false --resolver-params {}",
         params.display()
     );
     let shell = shell_with(&harness, &bucket).await;

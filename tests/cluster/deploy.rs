@@ -227,6 +227,8 @@ const EVERY_OPTION: [&[(&str, &str, &str)]; 4] = [
     ],
     &[
         ("resolver", "'json-merge'", "json-merge"),
+        ("edits", "false", "false"),
+        ("allow-unlawful", "true", ""),
         ("resolver-params", "'merge.json'", "merge.json"),
         ("resolver-fuel", "60_000_000", "60000000"),
         ("resolver-limit", "{ wall = '2s' }", "wall=2s"),
@@ -287,7 +289,8 @@ async fn a_file_with_every_option_gives_the_buckets_that_the_commands_give() {
         let mut line = format!("bucket create command{number}");
         let (mut all, mut fixed) = (String::new(), String::new());
         for (name, in_file, in_line) in *options {
-            line += &format!(" --{name} {in_line}");
+            let equals = if in_line.is_empty() { "" } else { "=" };
+            line += &format!(" --{name}{equals}{in_line}");
             all += &format!("{name} = {in_file}\n");
             if [
                 "type",
@@ -420,7 +423,14 @@ async fn a_mistake_or_a_risk_in_one_bucket_changes_none() {
             "before they are on disk",
         ),
         (FINDINGS, "[a]", "[a]\nvalue-bytes-max = 99", "size limit"),
-        (FINDINGS, "'max'", "'first.js'", "fails the law check"),
+        (REFUSED, "'max'", "'first.js'", "`allow-unlawful = true`"),
+        (REFUSED, "'max'", "'json-merge'", "Add `edits = false`"),
+        (
+            FINDINGS,
+            "'max'",
+            "'first.js'\nallow-unlawful = true",
+            "fails the law check",
+        ),
         (
             FINDINGS,
             "validator = 'cart-validator'",
@@ -451,7 +461,7 @@ async fn a_mistake_or_a_risk_in_one_bucket_changes_none() {
 
     let unlawful = base
         .replace("'max'", "'first.js'")
-        .replace("ttl = '1d'", "");
+        .replace("ttl = '1d'", "allow-unlawful = true");
     project.deploy(0, &unlawful, "--accept").await;
     project.deploy(0, &unlawful, "--check").await;
     project.deploy(0, base, "--accept").await;

@@ -146,6 +146,7 @@ async fn of_two_nodes_that_create_one_bucket_differently_one_says_so() {
                 n: Some(n),
                 ..proto::Properties::default()
             }),
+            allow_unlawful: false,
         };
         let (one, two) =
             tokio::join!(nodes[0].try_create(asked(1)), nodes[1].try_create(asked(2)),);

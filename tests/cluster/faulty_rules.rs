@@ -38,7 +38,7 @@ async fn merges_on_put(harness: &Harness, bucket: &str) -> bool {
 }
 
 #[tokio::test]
-async fn faulty_resolver_warns_wherever_it_is_bound_and_its_correction_merges_on_put() {
+async fn faulty_resolver_is_bound_only_with_an_override_and_its_correction_merges_on_put() {
     let harness = with_resolvers().await;
     let finding = [
         "first-wins@",
@@ -46,22 +46,28 @@ async fn faulty_resolver_warns_wherever_it_is_bound_and_its_correction_merges_on
         "merge on put is off until",
     ];
     let http = Http::at(harness.cluster.url(0));
-    let created = http
-        .ok("PUT /v1/buckets/web", r#"{"resolver": "first-wins"}"#)
+    let refused = http
+        .send("PUT /v1/buckets/web", &[], r#"{"resolver": "first-wins"}"#)
         .await;
-    assert!(
-        created["warnings"].to_string().contains(finding[1]),
-        "{created}"
-    );
+    assert!(refused.json().to_string().contains("UNLAWFUL_RESOLVER"));
+    harness
+        .edit("bucket create edited --n 1 --resolver first-wins --edits")
+        .await;
     harness.edit("bucket create c --n 1").await;
     for line in [
+        "bucket create viewed --n 1 --resolver first-wins --merge-on-put false",
         "bucket create b --n 1 --resolver first-wins",
         "plugin activate c first-wins --dry-run",
         "bucket set c --resolver first-wins",
-        "plugin activate c first-wins",
     ] {
-        assert_warns(&harness, line, &finding).await;
+        let refusal = harness.run(0, line).await.expect_err(line);
+        assert!(
+            refusal.contains(finding[1]) && refusal.contains("--allow-unlawful"),
+            "{refusal}"
+        );
+        assert_warns(&harness, &format!("{line} --allow-unlawful"), &finding[..2]).await;
     }
+    assert_warns(&harness, "plugin activate c first-wins", &finding).await;
     assert_eq!(warnings(&harness, "bucket set b --ttl 1h").await, "");
     for line in [
         "plugin activate b union-of-lines",
@@ -71,7 +77,7 @@ async fn faulty_resolver_warns_wherever_it_is_bound_and_its_correction_merges_on
         assert_eq!(warnings(&harness, line).await, "");
         assert!(merges_on_put(&harness, "b").await, "{line}");
         let refused = harness.run(0, "plugin activate b first-wins").await;
-        assert!(refused.unwrap_err().contains("may not merge on put"));
+        assert!(refused.unwrap_err().contains("was not bound"));
         assert_warns(&harness, "plugin rollback b", &finding).await;
     }
     assert_warns(&harness, "bucket set b --ancestors 2", &["ignores them"]).await;
@@ -83,9 +89,9 @@ async fn faulty_resolver_warns_wherever_it_is_bound_and_its_correction_merges_on
 async fn operators_choice_outlasts_a_faulty_resolver_a_restart_and_a_restore() {
     let mut harness = with_resolvers().await;
     for line in [
-        "bucket create withheld --n 1 --resolver first-wins",
-        "bucket create early --n 1 --resolver first-wins --merge-on-put false",
-        "bucket create late --n 1 --resolver first-wins",
+        "bucket create withheld --n 1 --resolver first-wins --allow-unlawful",
+        "bucket create early --n 1 --resolver first-wins --allow-unlawful --merge-on-put false",
+        "bucket create late --n 1 --resolver first-wins --allow-unlawful",
         "bucket set late --merge-on-put false",
     ] {
         assert_warns(&harness, line, &["not commutative"]).await;
@@ -120,7 +126,7 @@ async fn validator_that_refuses_merges_is_no_fault_of_the_resolver() {
     let harness = Harness::of(1).await;
     harness.node(0).await.push_file("cart-validator.wasm").await;
     harness
-        .edit("bucket create b --n 1 --resolver shopping-cart")
+        .edit("bucket create b --n 1 --resolver shopping-cart --edits=false")
         .await;
     let schema = harness.folder().join("schema.json");
     std::fs::write(&schema, r#"{"properties":{"items":{"maxProperties":2}}}"#).unwrap();
@@ -203,7 +209,7 @@ async fn script_that_uses_the_ancestor_warns_while_the_bucket_retains_none() {
     push(&harness, "page.js", source).await;
     assert_warns(
         &harness,
-        "bucket create b --n 1 --resolver page",
+        "bucket create b --n 1 --resolver page --edits=false",
         &["retains none"],
     )
     .await;
@@ -249,7 +255,12 @@ async fn script_warns_and_merges_as_suits_its_bucket() {
         export const merge = record({ at: max, votes: each((a, b) => max(a, b)) });"#;
     push(&harness, "poll.js", source).await;
     let create = |bucket| format!("bucket create {bucket} --n 1 --resolver poll {PATIENT}");
-    assert_warns(&harness, &create("whole"), &["the removal is undone"]).await;
+    assert_warns(
+        &harness,
+        &create("whole --edits=false"),
+        &["the removal is undone"],
+    )
+    .await;
     assert_eq!(warnings(&harness, &create("edits --edits")).await, "");
 
     let values = [1, 2].map(|at| format!(r#"{{"at":{at},"rate":0.10000000000000001}}"#));
@@ -260,16 +271,5 @@ async fn script_warns_and_merges_as_suits_its_bucket() {
         assert_eq!(texts(&read(&node, bucket, "k").await), shown);
     }
 
-    let mut keys = (0..).map(|number: u32| number.to_string());
-    until("a put warns of its time", async || {
-        let put = putting(
-            "whole",
-            &keys.next().unwrap(),
-            r#"{"at":"2026-01-15T10:00:00.1Z"}"#,
-        );
-        let said = node.try_put(put).await.unwrap().warnings.concat();
-        said.contains("merged wrongly") && said.contains("maxTime")
-    })
-    .await;
     harness.end().await;
 }

@@ -117,6 +117,7 @@ async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
         .try_create(proto::CreateBucketRequest {
             bucket: "endless".to_owned(),
             properties: Some(properties.clone()),
+            allow_unlawful: false,
         })
         .await;
     let unchecked = unchecked.expect_err("no verdict");

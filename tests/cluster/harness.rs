@@ -451,6 +451,7 @@ impl Node {
         reply.plugin.expect("a description").digest
     }
 
+    /// Sets up a bucket with any resolver. `try_create` is for what a node refuses.
     pub async fn create(
         &self,
         bucket: &str,
@@ -458,7 +459,11 @@ impl Node {
     ) -> proto::CreateBucketResponse {
         let asked = proto::CreateBucketRequest {
             bucket: bucket.to_owned(),
-            properties: Some(properties),
+            properties: Some(proto::Properties {
+                edits: Some(properties.edits()),
+                ..properties
+            }),
+            allow_unlawful: true,
         };
         self.try_create(asked).await.expect("the bucket")
     }
@@ -492,6 +497,7 @@ impl Node {
             bucket: bucket.to_owned(),
             properties: Some(properties),
             update_mask: Some(prost_types::FieldMask { paths }),
+            allow_unlawful: false,
         });
         let reply = self.connection.buckets().update(asked).await?;
         Ok(reply.into_inner())

@@ -35,7 +35,7 @@ async fn a_resolver_uploaded_by_http_merges_a_conflict_made_by_http() {
         .ok("POST /v1/plugins", plugin_bytes("shopping-cart.wasm"))
         .await;
     assert_eq!(pushed["nodes_ready"], 3);
-    let properties = r#"{"resolver": "shopping-cart", "merge_on_put": false}"#;
+    let properties = r#"{"resolver": "shopping-cart", "edits": false, "merge_on_put": false}"#;
     let created = one.ok("PUT /v1/buckets/carts", properties).await;
     assert_eq!(
         created["bucket"]["properties"]["resolver"]["plugin"],

@@ -14,7 +14,7 @@ async fn with_conflicts() -> SharedCluster {
     node.create("b", Default::default()).await;
     node.remove("b").await;
     harness
-        .edit("bucket create b --resolver shopping-cart --merge-on-put false --resolver-limit wall=2s")
+        .edit("bucket create b --resolver shopping-cart --edits=false --merge-on-put false --resolver-limit wall=2s")
         .await;
     for (key, values) in [
         ("anna", ["pear", "plum"]),

@@ -107,7 +107,7 @@ async fn a_law_broken_on_live_siblings_stops_merging_everywhere_and_the_advice_u
         assert_eq!(conflict(node, &format!("later-{at}")).await, 2);
         assert_eq!(
             texts(&node.get("b", &format!("later-{at}")).await),
-            ["pear"]
+            ["apple", "pear"]
         );
     }
     let refused = harness

@@ -51,6 +51,7 @@ async fn refused_bucket(node: &Node, properties: proto::Properties) -> Status {
     let request = proto::CreateBucketRequest {
         bucket: "refused".to_owned(),
         properties: Some(properties),
+        allow_unlawful: false,
     };
     node.try_create(request).await.expect_err("it is refused")
 }
@@ -213,6 +214,7 @@ async fn unknown_format_is_accepted_with_a_warning(node: &Node) {
     let request = proto::CreateBucketRequest {
         bucket: "accounts".to_owned(),
         properties: Some(validated(schema("iban").to_string())),
+        allow_unlawful: false,
     };
     let created = node.try_create(request).await.expect("it is accepted");
     let [warning] = created.warnings.as_slice() else {

@@ -141,6 +141,7 @@ async fn only_a_lawful_resolver_merges_on_put_and_does_so_by_default() {
         let asked = proto::CreateBucketRequest {
             bucket: format!("{name}.asked"),
             properties: Some(resolving(&plugin, Some(true))),
+            allow_unlawful: false,
         };
         match node.try_create(asked).await {
             Ok(_) => assert!(is_lawful, "{name}"),

@@ -3,11 +3,12 @@
 use crate::changes::follow;
 use crate::command_line::{Shell, exit};
 use crate::data_commands::{stderr, stdout, words};
-use crate::harness::{Harness, Node, getting, texts};
+use crate::harness::{Harness, Node, getting, texts, until_slowly};
 use crate::http_client::Http;
 use crate::typed_buckets::{add, apply, reason, shipped_version};
 use crate::written_plugins::{chooser, greatest_type};
 use bytes::Bytes;
+use rejoin_server::config::StorageEngine;
 use serde_json::Value;
 
 const RELEASED_COUNTER: &[u8] = include_bytes!("../golden-plugins/counter.wasm");
@@ -253,8 +254,9 @@ async fn keys_whose_views_fail_block_neither_an_export_nor_a_scan_that_allows_th
 /// The released set breaks `replay`.
 #[tokio::test]
 #[ignore = "long"]
-async fn exact_bucket_of_a_faulty_version_is_warned_of_and_keeps_working_also_after_a_restore() {
-    let source = Harness::of(1).await;
+async fn exact_bucket_of_a_faulty_version_keeps_working_and_is_upgraded_after_a_restore() {
+    let unupgraded = [("REJOIN_UPGRADE_PLUGINS", "false")];
+    let source = Harness::with_settings(StorageEngine::Sled, 1, 0, &unupgraded).await;
     source
         .node(0)
         .await
@@ -287,10 +289,15 @@ async fn exact_bucket_of_a_faulty_version_is_warned_of_and_keeps_working_also_af
         "[1,2]"
     );
     assert!(
-        upgrades(&target, "tags").await[0]["warning"]
+        upgrades(&source, "tags").await[0]["warning"]
             .to_string()
             .contains("can lose operations")
     );
+    until_slowly("the faulty version is replaced", async || {
+        upgrades(&target, "tags").await.is_empty()
+    })
+    .await;
+    assert_eq!(upgrades(&target, "loose").await.len(), 1);
     source.end().await;
     target.end().await;
 }

@@ -14,8 +14,7 @@ use rejoin_wire::key_value::decode_key;
 use rejoin_wire::proto::v1 as proto;
 
 /// A busy machine must not decide what is merged.
-const BUCKET: &str =
-    "--n 1 --ack buffered --resolver shopping-cart --ancestors 2 --resolver-limit wall=2s";
+const BUCKET: &str = "--n 1 --ack buffered --resolver shopping-cart --edits=false --ancestors 2 --resolver-limit wall=2s";
 
 /// One in twenty is no cart.
 fn cart(rng: &mut StdRng) -> String {

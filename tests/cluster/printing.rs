@@ -237,6 +237,7 @@ async fn commands_end_quietly_when_nobody_reads_what_they_print() {
             "1",
             "--resolver",
             "shopping-cart",
+            "--edits=false",
         ],
         &["put", "notes", "key", "one"],
         &["put", "notes", "key", "two"],
@@ -433,7 +434,7 @@ async fn the_text_names_plugins_and_its_tables_fit_a_narrow_terminal() {
     let harness = Harness::of(1).await;
     for line in [
         "plugin push plugins/bin/shopping-cart.wasm",
-        "bucket create carts --n 1 --r 1 --w 1 --resolver shopping-cart --resolver-limit wall=2s --ttl 90m",
+        "bucket create carts --n 1 --r 1 --w 1 --resolver shopping-cart --edits=false --resolver-limit wall=2s --ttl 90m",
         r#"put carts anna {"items":{"milk":1}}"#,
         r#"put carts anna {"items":{"eggs":1}}"#,
     ] {

@@ -25,7 +25,7 @@ async fn put_at_one(node: &Node, value: &str, context: Bytes) {
 async fn tag_that_is_removed_from_a_merged_read_stays_removed() {
     let harness = Harness::of(3).await;
     push(&harness, "tags.js", TAGS).await;
-    let create = format!("bucket create posts --resolver tags {PATIENT}");
+    let create = format!("bucket create posts --resolver tags --edits=false {PATIENT}");
     harness.edit(&create).await;
     let nodes = harness.nodes().await;
     harness.cluster.isolate(2);

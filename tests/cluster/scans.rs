@@ -238,6 +238,7 @@ async fn bad_scans_and_separators_are_refused() {
     let request = proto::CreateBucketRequest {
         bucket: "other".to_owned(),
         properties: Some(separated_by("-----")),
+        allow_unlawful: false,
     };
     let update = async |separator| {
         let updated = node.update("feed", separated_by(separator), &["collection_separator"]);

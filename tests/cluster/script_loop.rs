@@ -11,6 +11,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
 /// A newest-wins rule as release 0.3.0 packed it. Its engine misreads the offset of a date as Python prints it.
+const EARLIER: &str = r#"{"at":"2024-01-15 12:00:00+00:00","text":"earlier"}"#;
+const LATER: &str = r#"{"at":"2024-01-15 10:00:00-05:00","text":"later"}"#;
 const RELEASED_NEWEST: &[u8] = include_bytes!("../golden-plugins/newest.wasm.gz");
 const LIMIT: &str = r#"console.log("loaded");
 export const cases = [{ name: "too large", next: 11, refused: true }];
@@ -160,28 +162,12 @@ async fn inspect_shows_the_active_source_unless_a_version_is_named() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn released_script_gets_the_new_engine_only_on_request_and_shows_what_changes() {
-    const EARLIER: &str = r#"{"at":"2024-01-15 12:00:00+00:00","text":"earlier"}"#;
-    const LATER: &str = r#"{"at":"2024-01-15 10:00:00-05:00","text":"later"}"#;
-    let mut packed = Vec::new();
-    flate2::read::GzDecoder::new(RELEASED_NEWEST)
-        .read_to_end(&mut packed)
-        .unwrap();
-    let source = rejoin_sandbox::script::source_of(&packed)
+async fn released_script_gets_the_new_engine_on_request_and_shows_what_changes() {
+    let harness = with_released_script().await;
+    let node = harness.node(0).await;
+    let source = rejoin_sandbox::script::source_of(&released_script())
         .unwrap()
         .to_owned();
-    let harness = Harness::of(1).await;
-    let node = harness.node(0).await;
-    node.push(packed.into()).await;
-    harness
-        .edit(&format!(
-            "bucket create notes --n 1 --resolver newest {PATIENT}"
-        ))
-        .await;
-    for value in [EARLIER, LATER] {
-        node.try_put(putting("notes", "k", value)).await.unwrap();
-    }
-    assert_eq!(texts(&read(&node, "notes", "k").await), [EARLIER]);
 
     assert_eq!(harness.run(0, "plugin upgrade notes").await, Ok(Vec::new()));
     let preview = harness
@@ -222,4 +208,72 @@ async fn released_script_gets_the_new_engine_only_on_request_and_shows_what_chan
         .await;
     assert_eq!(texts(&read(&node, "notes", "k").await), [LATER]);
     harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn cluster_upgrades_a_released_script_once_and_names_the_buckets_that_it_leaves() {
+    let mut harness = with_released_script().await;
+    let create = format!("bucket create paused --n 1 --resolver newest {PATIENT}");
+    harness.edit(&create).await;
+    harness.edit("plugin pause paused").await;
+    let named = async |harness: &Harness| {
+        let mut warnings = harness.node(0).await.status().await.warnings;
+        warnings.retain(|warning| warning.contains("still uses"));
+        warnings
+    };
+    assert_eq!(named(&harness).await.len(), 2);
+
+    harness.kill(0).await;
+    harness.configure(0, |config| drop(config.remove("upgrade_plugins")));
+    harness.restart(0).await;
+    harness.logs(0, "upgraded a plugin").await;
+    let left = named(&harness).await;
+    assert!(
+        matches!(&left[..], [only] if only.contains("plugin upgrade paused --scripts")),
+        "{left:?}"
+    );
+    harness
+        .edit("plugin unmerge notes --from newest@1.0.0")
+        .await;
+    assert_eq!(
+        texts(&read(&harness.node(0).await, "notes", "k").await),
+        [LATER]
+    );
+    assert_eq!(
+        harness.run(0, "plugin inspect newest").await.unwrap()[0]["version"],
+        "1.0.1"
+    );
+
+    harness.edit("plugin rollback notes").await;
+    harness.logs(0, "an operator has gone back").await;
+    assert_eq!(named(&harness).await.len(), 2);
+    harness.end().await;
+}
+
+fn released_script() -> Vec<u8> {
+    let mut packed = Vec::new();
+    flate2::read::GzDecoder::new(RELEASED_NEWEST)
+        .read_to_end(&mut packed)
+        .unwrap();
+    packed
+}
+
+/// One node that upgrades no plugins, with a key that the released script has merged wrongly.
+async fn with_released_script() -> Harness {
+    let mut harness = Harness::of(1).await;
+    harness.kill(0).await;
+    harness.configure(0, |config| {
+        drop(config.insert("upgrade_plugins".into(), false.into()))
+    });
+    harness.restart(0).await;
+    let node = harness.node(0).await;
+    node.push(released_script().into()).await;
+    let create = format!("bucket create notes --n 1 --resolver newest {PATIENT}");
+    harness.edit(&create).await;
+    for value in [EARLIER, LATER] {
+        node.try_put(putting("notes", "k", value)).await.unwrap();
+    }
+    assert_eq!(texts(&read(&node, "notes", "k").await), [EARLIER]);
+    harness
 }

@@ -123,7 +123,7 @@ async fn rules_of_the_module_merge_on_put_with_the_ancestor() {
     push(&harness, "list.js", source).await;
     harness
         .edit(&format!(
-            "bucket create posts --n 2 --resolver list --ancestors 2 {PATIENT}"
+            "bucket create posts --n 2 --resolver list --edits=false --ancestors 2 {PATIENT}"
         ))
         .await;
     let node = harness.node(1).await;

@@ -108,7 +108,7 @@ async fn late_retries_count_once_in_any_spelling() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn context_does_not_grow_with_deletes_and_mixed_offers_are_warned_of() {
+async fn context_does_not_grow_with_deletes_and_mixed_offers_are_refused() {
     let harness = cluster(2, &["hits --type counter", "best --type max"]).await;
     let key = Key::at(&harness, 0, "hits");
     for _ in 0..100 {
@@ -118,24 +118,14 @@ async fn context_does_not_grow_with_deletes_and_mixed_offers_are_warned_of() {
         key.send("DELETE", "", &[], "").await;
     }
     for place in 0..2 {
-        for (offer, warning) in [
-            ("7", None),
-            ("8", None),
-            ("\"9\"", Some("is a string")),
-            ("10", Some("is a number")),
-        ] {
-            let replies = harness
-                .run(place, &format!("apply best k{place} {{\"offer\":{offer}}}"))
-                .await
-                .unwrap();
-            let found = replies[0]["warnings"][0].as_str();
-            assert_eq!(found.is_some(), warning.is_some(), "{replies:?}");
-            assert!(
-                found
-                    .unwrap_or_default()
-                    .contains(warning.unwrap_or_default())
-            );
-        }
+        let offer = async |offer: &str| {
+            let line = format!("apply best k{place} {{\"offer\":{offer}}}");
+            harness.run(place, &line).await
+        };
+        offer("7").await.unwrap();
+        let refusal = offer("\"9\"").await.unwrap_err();
+        assert!(refusal.contains("the key has a number"), "{refusal}");
+        assert_eq!(offer("10").await.unwrap()[0]["changed"], true);
     }
     harness.end().await;
 }

@@ -33,7 +33,7 @@ async fn an_item_removed_on_one_side_of_a_cut_stays_removed_only_with_ancestors(
     for (bucket, settings, _) in buckets {
         harness
             .edit(&format!(
-                "bucket create {bucket} --w 1 --resolver-limit wall=2s --resolver {settings}"
+                "bucket create {bucket} --w 1 --resolver-limit wall=2s --edits=false --resolver {settings}"
             ))
             .await;
         bases.push(nodes[0].put(bucket, "k", &cart("bread milk")).await.context);
@@ -81,7 +81,7 @@ async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item()
     nodes[0].push_file("shopping-cart.wasm").await;
     harness
         .edit(
-            "bucket create b --n 1 --resolver shopping-cart --ancestors 4 --resolver-limit wall=2s",
+            "bucket create b --n 1 --resolver shopping-cart --edits=false --ancestors 4 --resolver-limit wall=2s",
         )
         .await;
     // One of the nodes forwards.
@@ -107,10 +107,9 @@ async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item()
             put("milk tea", base).await.merged.unwrap().value,
             cart("eggs tea")
         );
-        assert_eq!(
-            put("milk", removed.context).await.merged.unwrap().value,
-            cart("eggs milk tea")
-        );
+        assert_eq!(put("milk", removed.context).await.merged, None);
+        let found = node.try_get(getting("b", "k")).await.unwrap();
+        assert_eq!(texts(&found), [cart("eggs tea"), cart("milk")]);
     }
     harness.end().await;
 }
@@ -122,7 +121,7 @@ async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator
     let nodes = harness.nodes().await;
     nodes[0].push_file("shopping-cart.wasm").await;
     harness
-        .edit("bucket create b --resolver shopping-cart --ancestors 4 --merge-on-put false --resolver-limit wall=2s")
+        .edit("bucket create b --resolver shopping-cart --edits=false --ancestors 4 --merge-on-put false --resolver-limit wall=2s")
         .await;
     let mut context = nodes[0].put("b", "k", &cart("milk")).await.context;
     nodes[0]
@@ -134,10 +133,10 @@ async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator
             .await
             .context;
     }
-    assert_eq!(
-        texts(&nodes[2].get("b", "k").await),
-        [cart("eggs milk tea")]
-    );
+    let siblings = texts(&nodes[2].get("b", "k").await);
+    for kept in ["eggs milk", "milk tea"] {
+        assert!(siblings.contains(&cart(kept)), "{siblings:?}");
+    }
     harness.end().await;
 }
 

@@ -19,7 +19,7 @@ async fn top_shows_the_load_of_nodes_buckets_and_plugins_and_a_dead_node() {
     harness
         .edit("plugin push plugins/bin/shopping-cart.wasm")
         .await;
-    harness.edit("bucket create carts --resolver shopping-cart --merge-on-put false --resolver-limit wall=2s").await;
+    harness.edit("bucket create carts --resolver shopping-cart --edits=false --merge-on-put false --resolver-limit wall=2s").await;
     let node = harness.node(1).await;
     // New siblings each time, because a remembered merge uses no fuel.
     let load = async {

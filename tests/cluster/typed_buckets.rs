@@ -48,6 +48,7 @@ async fn refusal(node: &Node, bucket: &str, properties: proto::Properties) -> St
     let asked = proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
         properties: Some(properties),
+        allow_unlawful: false,
     };
     node.try_create(asked).await.expect_err("it is refused")
 }
@@ -246,6 +247,7 @@ async fn view_that_fails_is_an_error_and_the_state_stays_readable() {
     let asked = proto::CreateBucketRequest {
         bucket: "likes".to_owned(),
         properties: Some(starved),
+        allow_unlawful: false,
     };
     node.try_create(asked).await.expect("the bucket");
     harness.all_agree().await;

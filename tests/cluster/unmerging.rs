@@ -165,7 +165,9 @@ async fn several_merges_with_ancestors_are_left_alone_and_one_is_repeated() {
         }
     }
     node.push_file("shopping-cart.wasm").await;
-    harness.edit("plugin activate carts shopping-cart").await;
+    harness
+        .edit("plugin activate carts shopping-cart --edits=false")
+        .await;
     let error = refusal(&harness, "carts", "twice").await;
     assert!(error.contains("common ancestors"), "{error}");
     let once = node.get("carts", "once").await;

@@ -168,7 +168,10 @@ test("hostile_keys_and_values_are_shown_as_text_and_keep_their_bytes", async (t)
 
 test("the_browser_lists_by_prefix_and_shows_a_merge_on_read_as_it_happens", async (t) => {
   const resolver = { plugin: await cluster.upload("bin/shopping-cart") };
-  await cluster.call("Buckets/Create", { bucket: "viewed", properties: { resolver, merge_on_put: false } });
+  await cluster.call("Buckets/Create", {
+    bucket: "viewed",
+    properties: { resolver, edits: false, merge_on_put: false },
+  });
   await cluster.put("viewed", "cart-1", '{"items":{"milk":1}}');
   await cluster.put("viewed", "other", "{}");
   const page = await open(t, "keys?bucket=viewed");
@@ -193,7 +196,10 @@ test("the_browser_lists_by_prefix_and_shows_a_merge_on_read_as_it_happens", asyn
 
 test("json_is_compared_by_meaning_without_rounding_its_numbers", async (t) => {
   const resolver = { plugin: await cluster.upload("bin/shopping-cart") };
-  await cluster.call("Buckets/Create", { bucket: "escaped", properties: { resolver, merge_on_put: false } });
+  await cluster.call("Buckets/Create", {
+    bucket: "escaped",
+    properties: { resolver, edits: false, merge_on_put: false },
+  });
   await cluster.call("Buckets/Create", { bucket: "spelled" });
   await cluster.put("escaped", "cart", '{ "items": {"K\\u00f6ln": 1} }', '{"items":{"Bonn":2}}');
   const page = await open(t, "keys?bucket=escaped&key=cart");

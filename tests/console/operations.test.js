@@ -37,6 +37,9 @@ test("a_plugin_is_uploaded_with_its_counterexample_then_shadowed_activated_and_r
   await dialog.getByLabel("Name").fill("scores");
   await dialog.getByLabel("Resolver").selectOption(first);
   await press(dialog, "Create");
+  await see(dialog, "not commutative");
+  await dialog.getByLabel("If it breaks a law").selectOption("true");
+  await press(dialog, "Create");
   await page.getByRole("link", { name: "scores" }).click();
   await cluster.put("scores", "anna", "2", "8");
 
@@ -53,6 +56,7 @@ test("a_plugin_is_uploaded_with_its_counterexample_then_shadowed_activated_and_r
 
   await press(page, "Activate a plugin");
   await dialog.getByLabel("Plugin").selectOption({ label: "average 1.0.0" });
+  await dialog.getByLabel("If it breaks a law").selectOption("true");
   await checkPage(page, "activate");
   await press(dialog, "Activate");
   await see(page, "average 1.0.0 is active in scores, on 3 of 3 nodes.");

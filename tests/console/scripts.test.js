@@ -41,6 +41,7 @@ async function tryScript(page) {
 /** @param {import("playwright-core").Page} page */
 async function activate(page) {
   await press(page, /^Activate /);
+  await page.getByRole("dialog").getByLabel("Removals").selectOption("false");
   await press(page.getByRole("dialog"), "Activate");
   await see(card(page, "Law report"), "Active.");
   await page.locator("button:focus", { hasText: "Open the bucket" }).waitFor();
@@ -100,7 +101,7 @@ test("a_script_is_tried_on_real_conflicts_then_corrected_and_activated", async (
 
 test("the_template_is_lawful_and_trying_it_leaves_the_resolver_and_the_shadow", async (t) => {
   const [plugin, shadow] = [await cluster.upload("bin/shopping-cart"), await cluster.upload("corpus/bin/first-wins")];
-  await cluster.call("Buckets/Create", { bucket: "user_lists", properties: { resolver: { plugin } } });
+  await cluster.call("Buckets/Create", { bucket: "user_lists", properties: { resolver: { plugin }, edits: false } });
   await cluster.call("Plugins/Shadow", { bucket: "user_lists", plugin: shadow });
   const list = (item) => `{"id":9007199254740993,"__proto__":true,"seen":["${item}"]}`;
   await cluster.put("user_lists", "anna", list("a"), list("b"));
@@ -144,7 +145,7 @@ test("a_script_that_also_validates_is_tried_on_stored_values_and_bound_in_both_r
 
 test("the_active_source_is_shown_and_opened_in_the_editor", async (t) => {
   const plugin = await cluster.uploadScript("tags.js", TAGS);
-  await cluster.call("Buckets/Create", { bucket: "photos", properties: { resolver: { plugin } } });
+  await cluster.call("Buckets/Create", { bucket: "photos", properties: { resolver: { plugin }, edits: false } });
   const page = await open(t, "buckets?bucket=photos", { expectedErrors: /ERR_FAILED/ });
   const listing = card(page, "Source of tags").locator("pre").last();
   assert.equal(await listing.textContent(), TAGS.trimEnd());

@@ -19,31 +19,40 @@ const MISORDERED = [
   [1768471200000000, 1768471200001],
 ];
 
-test("mixed times warn at the push, the put and the merge, and keep their result", () => {
-  for (const times of MISORDERED) {
-    const values = times.map((at) => ({ x: { at } }));
-    const rule = typeof times[0] === "number" ? 'each(newest("at"))' : "each(record({ at: max }))";
-    assert.match(ruled(rule, values).warnings, /^at \.\*\.at, .*(maxTime|one unit)/);
-    const script = ruled(rule, [values[0]]);
-    assert.equal(script.warnings, "");
-    assert.equal(script.merge([values[0]]), "");
-    assert.match(script.merge([values[1]]), /^warning: at \.\*\.at/);
-    assert.deepEqual(script.merge(values), values[0]);
-    assert.match(script.logged().join(), /maxTime|one unit/);
+test("`newest` takes the later time in any form or unit, and `max` and `min` order timestamps by time", () => {
+  const script = ruled('record({ last: max, first: min, edit: newest("at") })');
+  for (const [first, last] of MISORDERED) {
+    const value = (at) => ({ edit: { at }, ...(typeof at === "string" && { first: at, last: at }) });
+    const merged = { ...value(last), ...(typeof first === "string" && { first }) };
+    assert.deepEqual([script.merge([value(first), value(last)]), script.merge([value(last), value(first)])], [merged, merged]);
   }
-  assert.match(ruled("(a, b) => min(a, b)", MISORDERED[0]).warnings, /minTime/);
-  assert.match(ruled("max").merge([MISORDERED[0][0]]), /maxTime/);
 });
 
-test("times of one form, and other numbers, get no warning", () => {
-  const values = [
-    { a: "2026-01-15T10:00:00.100Z", b: 1768471200, c: 5, d: { at: MISORDERED[0][0] } },
-    { a: "2026-11-15T10:00:00.150Z", b: 1768471300, c: 1768471200000, d: { at: MISORDERED[0][1] } },
-  ];
-  for (const examples of [values, undefined]) {
-    const script = ruled('record({ a: max, b: max, c: max, d: newest("at") })', examples);
-    script.merge(values);
-    assert.deepEqual([script.warnings, script.merge([values[1]]), script.logged()], ["", "", []]);
+test("numbers that may or may not be times keep the siblings, and the others compare by size", () => {
+  const script = ruled('record({ n: max, edit: newest("at") })');
+  assert.throws(() => script.merge([{ n: 1768471200000 }, { n: 1768471300 }]), /use `maxTime`/);
+  assert.throws(() => script.merge([{ edit: { at: 9e10 } }, { edit: { at: 11e10 } }]), /different units/);
+  for (const [less, more] of [[0, 1768471200000], [946684800000, 1768471200000], [39e8, 41e8], [1768471200, 1768471300000], [1768471200000, 253402300799000]]) {
+    const [a, b] = [less, more].map((n) => ({ n, edit: { at: n } }));
+    assert.deepEqual([script.merge([a, b]), script.merge([b, a])], [b, b]);
+  }
+});
+
+test("times and other values that merge have one result in every order", () => {
+  const numbers = [0, 5e8, 1.7e9, 1.8e9, 5e10, 2e11, 1.6e12, 1.75e12, 5e13, 1.72e15, 9e15];
+  const texts = ["", "1.9", "2026-01-15T11", "2026-13-45T10:00:00Z", "z", ...MISORDERED.slice(0, 5).flat()];
+  for (const [rule, values] of [['newest("at")', numbers.map((at) => ({ at }))], ["max", numbers], ["max", texts]]) {
+    const script = ruled(`record({ x: ${rule} })`);
+    const merged = (...siblings) => {
+      try {
+        return [JSON.stringify(script.merge(siblings.map((x) => ({ x }))))];
+      } catch {
+        return [];
+      }
+    };
+    for (const [a, b, c] of values.flatMap((x, i) => values.slice(0, i).flatMap((y, j) => values.slice(0, j).map((z) => [x, y, z])))) {
+      assert.ok(new Set([...merged(a, b, c), ...merged(b, c, a), ...merged(c, a, b)]).size <= 1, JSON.stringify([a, b, c]));
+    }
   }
 });
 
@@ -70,18 +79,12 @@ test("a function that cannot see a removal gets a warning", () => {
   for (const rule of [`record({ n: ${own} })`, `record({ title: latest }, ${own})`]) assert.equal(ruled(rule, [{ n: 1 }]).warnings, "");
 });
 
-test("a result of null gets a warning", () => {
-  const warnings = (rule) => ruled(rule, [{ n: 1 }, { n: 2 }], 200).warnings;
-  for (const rule of [
-    "() => null",
-    "(a, b) => (a?.n === b?.n ? a : null)",
-    "(a, b) => (Math.max(a.n, b.n) > 500 ? null : each(max)(a, b))",
-    "(a, b, { params }) => { if (params.strict) return null; return each(max)(a, b); }",
-    "record({ n: (a, b) => (a === b ? a : null) })",
-  ]) {
-    assert.match(warnings(rule), /returns? null.*throw an error/, rule);
+test("a result of null keeps the siblings", () => {
+  for (const rule of ["(a, b) => (a.n === b.n ? a : null)", "record({ n: (a, b) => (a === b ? a : null) })"]) {
+    const script = ruled(rule, [{ n: 1 }, { n: 2 }]);
+    assert.throws(() => script.merge([{ n: 1 }, { n: 2 }]), /null.*would discard both/, rule);
+    assert.deepEqual(script.merge([{ n: 1 }, { n: 1 }]), { n: 1 });
   }
-  assert.equal(warnings("(a, b) => { const none = () => { return null; }; return { n: none() ?? max(a.n, b.n) }; }"), "");
 });
 
 test("the search finds numbers that tie", () => {

@@ -65,9 +65,9 @@ test("script gets the ancestor however it asks, and is searched with one", () =>
   assert.equal(summing.extras("script-ancestor").length, 1);
   assert.deepEqual(push(ruled("(a, b, call) => max(a, b, call)", examples)).extras("three-way"), []);
   const tooDeep = JSON.parse(`${"[".repeat(200)}${"]".repeat(200)}`);
-  assert.deepEqual(push(ruled("record({ n: max }, edited)")).merge([{ n: 1 }, { n: 2 }], tooDeep), { n: 2 });
+  assert.throws(() => push(ruled("record({ n: max }, edited)")).merge([{ n: 1 }, { n: 2 }], tooDeep), /cannot read the ancestor/);
   assert.deepEqual(push(ruled("record({ ancestor: max })")).extras("three-way"), []);
-  assert.match(push(`${examples} ${pick} export const merge = (a, b, base) => pick(a, b, base);`).warnings, /not the ancestor itself/);
+  assert.throws(() => push(`${examples} ${pick} export const merge = (a, b, base) => pick(a, b, base);`), /not the ancestor itself/);
   assert.match(push(ruled("(a, b) => edited(a, b)", examples)).warnings, /`edited` gets no ancestor/);
 });
 
@@ -83,7 +83,7 @@ test("old formats pass through upgrade before merge, apply and view", () => {
   assert.deepEqual(apply({ high: 1 }, 7), { high: 7, low: 1 });
   assert.deepEqual(view({ high: 1 }), { high: 1, low: 1 });
   const partial = "export const operations = [1]; export const apply = (_, n) => ({ n }); export const upgrade = (s) => (s.v ? s : { v: 2, n: s.n * 100 });";
-  assert.match(push(ruled("each(max)", partial)).warnings, /takes the new state \{"n":1\} for an old one/);
+  assert.throws(() => push(ruled("each(max)", partial)), /takes the new state \{"n":1\} for an old one/);
   const own = push("export const examples = [1]; export const upgrade = (n) => -n; export const merge = (a, b) => (upgrade(a) < upgrade(b) ? a : b);");
   assert.equal(own.merge([1, 2]), 2);
   assert.match(own.warnings, /`upgrade` is not applied/);

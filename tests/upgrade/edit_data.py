@@ -247,7 +247,7 @@ class Ancestors(Data):
         return [f"carts {key}" for key in ("unmerged", "held", "split")]
 
     def create(self, node: Node) -> None:
-        resolver = "--resolver shopping-cart --resolver-limit wall=2s --merge-on-put false"
+        resolver = "--resolver shopping-cart --edits=false --resolver-limit wall=2s --merge-on-put false"
         node.lines(f"bucket create carts {QUORUMS} {resolver} --ancestors 2")
 
     def write(self, cluster: Cluster, held: Held) -> None:

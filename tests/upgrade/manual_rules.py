@@ -22,6 +22,9 @@ from nodes import GOLDEN, CheckError, Cluster, Node, execute, latest_release, re
 CALLERS = ("admin", "anna", "ben")
 # The callers who are not admins may use these.
 SHARED_BUCKETS = ("documents", "owned", "posts")
+# The upgrade steps that the changelog gives for these scripts.
+WHOLE_VALUES = "--edits=false"
+OVERRIDE = "--allow-unlawful"
 
 
 def push(node: Node, name: str, *roles: str) -> Any:
@@ -59,10 +62,10 @@ def as_caller(node: Node, name: str) -> Node:
     return dataclasses.replace(node, variables={"REJOIN_TOKEN": (node.folder / f"{name}.token").read_text()})
 
 
-def bind_resolver(node: Node, name: str) -> None:
+def bind_resolver(node: Node, name: str, more: str = "") -> None:
     """Pushes a script that keeps the laws, and creates a bucket of its name."""
     require_equal(f"the grade of {name}", push(node, name, "resolver")["grade"], 2)
-    create(node, name, "resolver", name)
+    create(node, name, "resolver", name, more)
 
 
 def require_merged(node: Node, bucket: str, key: str, values: list[object], wanted: object) -> None:
@@ -118,14 +121,14 @@ def check_tags(node: Node) -> None:
     """docs/scripts.md: it lacks a sort, so its results are never stored."""
     report = push(node, "tags", "resolver")
     require(report["grade"] == 0 and "not commutative" in report["finding"], f"the law check gives: {report}")
-    create(node, "tags", "resolver", "tags")
+    create(node, "tags", "resolver", "tags", OVERRIDE)
     after_puts(node, "tags", "1", '{"tags": ["rust"]}', '{"tags": ["dynamo"]}')
     require_equal("the stored siblings of tags/1", count_stored(node, "tags", "1"), 2)
 
 
 def check_order(node: Node) -> None:
     """docs/scripts.md and docs/rules.md."""
-    bind_resolver(node, "order")
+    bind_resolver(node, "order", WHOLE_VALUES)
     values = ('{"status": "paid", "tags": ["gift"], "note": "ring twice"}', '{"status": "placed", "tags": ["express"]}')
     merged = after_puts(node, "order", "1", *values)
     require_equal("order/1", merged, ['{"note":"ring twice","status":"paid","tags":["express","gift"]}'])
@@ -168,7 +171,7 @@ def check_top_ten(node: Node) -> None:
 
 def check_labels(node: Node) -> None:
     """docs/scripts.md: siblings pass through `upgrade`, and a lone value does not."""
-    bind_resolver(node, "labels")
+    bind_resolver(node, "labels", WHOLE_VALUES)
     old = '{"label": "urgent"}'
     require_equal("labels/1", after_puts(node, "labels", "1", old), [old])
     require_merged(node, "labels", "1", [{"labels": ["bug"]}], {"labels": ["bug", "urgent"]})
@@ -176,7 +179,7 @@ def check_labels(node: Node) -> None:
 
 def check_player(node: Node) -> None:
     """docs/rules.md."""
-    bind_resolver(node, "player")
+    bind_resolver(node, "player", WHOLE_VALUES)
     sides: list[object] = [
         {"version": "1.9.0", "best": [7, 3], "badges": ["b"]},
         {"version": "1.10.0", "best": [12, 5], "badges": ["a"]},
@@ -236,7 +239,7 @@ def check_own_notes(node: Node) -> None:
 
 def check_merge_template(node: Node) -> None:
     """The console's template for an empty bucket."""
-    bind_resolver(node, "merge-template")
+    bind_resolver(node, "merge-template", WHOLE_VALUES)
     require_merged(node, "merge-template", "1", [{"tags": ["c", "a"]}, {"tags": ["b", "a"]}], {"tags": ["a", "b", "c"]})
 
 

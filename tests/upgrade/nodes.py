@@ -21,6 +21,8 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 GOLDEN = ROOT / "tests/golden"
 # Compiling takes most of the time, so nodes share their native code.
+# These checks are about the plugins that a release has stored, not about their successors.
+KEEP_PLUGINS = {"REJOIN_UPGRADE_PLUGINS": "false"}
 NATIVE_CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "rejoin/native"
 # Generous, for busy machines: it only keeps a failure from hanging.
 WAIT_SECONDS_MAX = 120
@@ -140,7 +142,7 @@ class Node:
             self.process = subprocess.Popen(
                 [binary, "serve", "--with-parent", "--config", self.config],
                 cwd=self.folder,
-                env=environment({"REJOIN_NATIVE_CACHE": str(NATIVE_CACHE), **self.variables, **(variables or {})}),
+                env=environment({"REJOIN_NATIVE_CACHE": str(NATIVE_CACHE), **KEEP_PLUGINS, **self.variables, **(variables or {})}),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -32,7 +32,7 @@ class Rule(Data):
 
     def create(self, node: Node) -> None:
         node.push(self.name, source_of(MANUAL, self.name))
-        node.lines(f"bucket create {self.name} {QUORUMS} --resolver {self.name} --resolver-limit wall=2s")
+        node.lines(f"bucket create {self.name} {QUORUMS} --resolver {self.name} --edits=false --resolver-limit wall=2s")
 
     def write(self, cluster: Cluster, held: Held) -> None:
         put_while_paused(cluster, self.name, [json.dumps(value).encode() for value in (self.left, self.right)])

@@ -144,9 +144,9 @@ func TestResetAndClearEmptyAKey(t *testing.T) {
 }
 
 func TestAnOperationReturnsItsWarnings(t *testing.T) {
-	ctx, _, bucket := newTypedBucket(t, "max")
-	applied, err := bucket.Apply(ctx, "k", []byte(`{"offer":1}`))
+	ctx, _, bucket := newBucket(t, &rejoinpb.Properties{Type: "max", ValueBytesWarn: proto.Uint64(40)})
+	applied, err := bucket.Apply(ctx, "k", []byte(`{"offer":"1"}`))
 	expect(t, "0")(len(applied.Warnings), err)
-	applied, err = bucket.Apply(ctx, "k", []byte(`{"offer":"9"}`))
+	applied, err = bucket.Apply(ctx, "k", []byte(`{"offer":"99999999999999999999999999999999999999999999999999"}`))
 	expect(t, "1")(len(applied.Warnings), err)
 }

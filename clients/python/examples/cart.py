@@ -19,7 +19,7 @@ def add(cart: bytes | None, item: str, count: int) -> str:
 
 async def main() -> None:
     async with await aio.connect(os.environ.get("REJOIN_NODES", "http://127.0.0.1:7001")) as client:
-        await client.create_bucket("carts", resolver="shopping-cart", exist_ok=True)
+        await client.create_bucket("carts", resolver="shopping-cart", edits=False, exist_ok=True)
         carts, key = client.bucket("carts"), f"cart-{uuid4()}"
         await carts.update(key, lambda cart: add(cart, "milk", 1))
 

@@ -22,7 +22,7 @@ def connect(variable: str) -> rejoin.Client:
 
 
 @pytest.mark.parametrize(
-    "given", [{}, {"type": "counter"}, {"resolver": "shopping-cart", "validator": "cart-validator"}]
+    "given", [{}, {"type": "counter"}, {"resolver": "shopping-cart", "edits": False, "validator": "cart-validator"}]
 )
 def test_any_role_in_an_existing_bucket_is_enough(given: dict[str, Any]) -> None:
     name = f"app-{uuid4().hex}"

@@ -197,7 +197,13 @@ def test_an_existing_bucket_of_another_type_is_accepted_with_a_warning(recwarn: 
 def test_an_existing_bucket_warns_of_each_given_property_that_it_lacks(recwarn: pytest.WarningsRecorder) -> None:
     with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
         name = uuid4().hex
-        given: dict[str, Any] = {"resolver": "shopping-cart", "n": 3, "ttl": timedelta(minutes=1), "ack": "durable"}
+        given: dict[str, Any] = {
+            "resolver": "shopping-cart",
+            "edits": False,
+            "n": 3,
+            "ttl": timedelta(minutes=1),
+            "ack": "durable",
+        }
         client.create_bucket(name, **given)
         client.create_bucket(name, **given, exact=False, exist_ok=True)
         assert not [warning for warning in recwarn if name in str(warning.message)]

@@ -13,6 +13,7 @@ from grpc import StatusCode
 import rejoin
 from rejoin._errors import call_error
 from rejoin._node import Node
+from rejoin.v1 import buckets_pb2
 
 
 @pytest.fixture(scope="module")
@@ -139,30 +140,24 @@ def test_a_feed_begins_with_the_content_and_resumes_at_its_cursor(db: rejoin.Cli
 
 
 def test_an_operation_returns_its_warnings_or_logs_them(db: rejoin.Client, caplog: pytest.LogCaptureFixture) -> None:
-    best = db.max(create(db, type="max"))
-    for key in ("returned", "logged"):
-        assert not best.apply_detailed(key, {"offer": 1}).warnings
-    assert best.apply_detailed("returned", {"offer": "9"}).warnings
-    best.apply("logged", {"offer": "9"})
+    best = db.max(create(db, type="max", properties=buckets_pb2.Properties(value_bytes_warn=40)))
+    large = {"offer": "9" * 50}
+    assert not best.apply_detailed("returned", {"offer": "1"}).warnings
+    assert best.apply_detailed("returned", large).warnings
+    best.apply("logged", large)
     assert f"bucket {best.bucket.name}: " in caplog.text
 
 
-def test_the_warnings_of_a_get_are_logged(db: rejoin.Client, caplog: pytest.LogCaptureFixture) -> None:
+def test_values_whose_ancestor_is_lost_stay_siblings(db: rejoin.Client) -> None:
     carts = db.bucket(uuid4().hex)
-    db.create_bucket(carts.name, n=1, resolver="shopping-cart", ancestors=2, merge_on_put=False)
+    db.create_bucket(carts.name, n=1, resolver="shopping-cart", edits=False, ancestors=2, merge_on_put=False)
     # One writer gets further ahead of the other than the bucket retains ancestors.
     first = carts.put("k", '{"items":{"milk":1}}')
     for _ in range(3):
         carts.put("k", '{"items":{}}', context=carts.get("k").context)
     carts.put("k", '{"items":{"jam":1,"milk":1}}', context=first.context)
 
-    caplog.clear()
-    carts.get("k")
-    carts.batch_get(["k", "missing"])
-    db.session().bucket(carts.name).get("k")
-    carts.update("k", lambda _: '{"items":{}}')
-    assert len(caplog.messages) == 4
-    assert all(line.startswith(f"bucket {carts.name}, key b'k': ") and "ancestor" in line for line in caplog.messages)
+    assert len(carts.get("k").values) == 2
 
 
 def test_an_update_starts_again_after_a_write_conflict(db: rejoin.Client) -> None:

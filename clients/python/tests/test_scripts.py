@@ -16,7 +16,7 @@ SCRIPT = Path(__file__).parents[2] / "conformance/append.js"
 
 
 @pytest.mark.filterwarnings("error::UserWarning")
-def test_an_unlawful_script_is_pushed_and_bound_with_warnings(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_unlawful_script_is_pushed_but_bound_only_with_an_override(caplog: pytest.LogCaptureFixture) -> None:
     async def push_again() -> rejoin.Plugin:
         async with await aio.connect(NODES, tls=TLS, timeout=10) as client:
             return await client.push_script(SCRIPT.name, SCRIPT.read_bytes())
@@ -28,7 +28,9 @@ def test_an_unlawful_script_is_pushed_and_bound_with_warnings(caplog: pytest.Log
         assert asyncio.run(push_again()) == plugin
 
         name = uuid4().hex
-        client.create_bucket(name, resolver=plugin)
+        with pytest.raises(rejoin.RefusedError, match="not commutative"):
+            client.create_bucket(name, resolver=plugin)
+        client.create_bucket(name, resolver=plugin, allow_unlawful=True)
         assert any(line.startswith(f"bucket {name}: ") and "not commutative" in line for line in caplog.messages)
         written = client.bucket(name).put("k", '{"items": [], "title": "new"}')
         assert "title" in "".join(written.warnings)

@@ -31,7 +31,10 @@ export interface Binding {
 export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   /** A data type: `counter`, `set`, `map`, `lww-map`, `cart`, `max`, `min`, or a plugin that defines operations. */
   type?: string;
-  /** The values are JSON objects, and concurrent saves merge field by field. See `Bucket.open`. */
+  /**
+   * The values are JSON objects, and concurrent saves merge field by field. See `Bucket.open`.
+   * A resolver that merges the parts of a value, such as `shopping-cart`, needs `true` or `false` here.
+   */
   edits?: boolean;
   /** With a type: every retry of an operation counts once. Each operation then takes space in its key for good. */
   exact?: boolean;
@@ -50,6 +53,8 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   lastWriteWins?: boolean;
   /** Default: on, if the resolver is lawful. */
   mergeOnPut?: boolean;
+  /** Binds the resolver even if it breaks a law that it claims. Gets may then show wrong merges. */
+  allowUnlawful?: boolean;
   /** Earlier values that each version retains for three-way merges, 0 to 8. */
   ancestors?: number;
   /** The time to live of puts that set none. */
@@ -148,7 +153,7 @@ export class Client {
 
   /**
    * Creates a bucket, or fails with `BUCKET_EXISTS`. Binding a plugin may check its laws again, which takes time.
-   * The node's warnings, such as that the resolver breaks a law of merging, go to `console.warn`.
+   * The node's warnings go to `console.warn`.
    */
   async createBucket(bucket: string, options: BucketOptions = {}): Promise<void> {
     checkOptions("createBucket", options, known.BUCKET);
@@ -169,9 +174,10 @@ export class Client {
       validator: encodeBinding(validator),
     };
     const timeoutMs = options.timeoutMs ?? (type || resolver || validator ? PLUGIN_TIMEOUT_MS : undefined);
+    const request = { bucket, properties, allowUnlawful: options.allowUnlawful };
     const effect = options.ifAbsent ? "idempotent" : "write";
     try {
-      const created = await this.call(Buckets, (buckets, attempt) => buckets.create({ bucket, properties }, attempt), {
+      const created = await this.call(Buckets, (buckets, attempt) => buckets.create(request, attempt), {
         effect,
         timeoutMs,
         signal,

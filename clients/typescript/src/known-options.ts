@@ -122,6 +122,7 @@ export const BUCKET = {
   validator: true,
   lastWriteWins: true,
   mergeOnPut: true,
+  allowUnlawful: true,
   ancestors: true,
   ttlMs: true,
   keepExpiry: true,

@@ -30,7 +30,11 @@ for (const [name, connect] of Object.entries(transports)) {
 
     test("any role in an existing bucket is enough", async (t) => {
       const warn = t.mock.method(console, "warn", () => {});
-      for (const given of [{}, { type: "counter" }, { resolver: "shopping-cart", validator: "cart-validator" }]) {
+      for (const given of [
+        {},
+        { type: "counter" },
+        { resolver: "shopping-cart", edits: false, validator: "cart-validator" },
+      ]) {
         const bucket = `app-${randomUUID()}`;
         await admin.createBucket(bucket, given);
         for (const client of [reader, writer]) {

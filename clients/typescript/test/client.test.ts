@@ -38,12 +38,13 @@ for (const [name, connect] of Object.entries(transports)) {
       assert.deepEqual(outcomes, ["CONDITION_FAILED", true]);
     });
 
-    test("an unlawful script is pushed, and bound with warnings", async (t) => {
+    test("an unlawful script is pushed, but bound only with an override", async (t) => {
       const warn = t.mock.method(console, "warn", () => {});
       const plugin = await client.pushScript(`append-${name}.js`, APPEND_SCRIPT);
       assert.deepEqual([plugin.name, plugin.version, plugin.grade], [`append-${name}`, "1.0.0", 0]);
 
-      await client.createBucket(`${name}-lists`, { resolver: plugin.digest });
+      await assert.rejects(client.createBucket(`${name}-lists`, { resolver: plugin.digest }), /not commutative/);
+      await client.createBucket(`${name}-lists`, { resolver: plugin.digest, allowUnlawful: true });
       const logged = warn.mock.calls.map((call) => call.arguments[0]).join("\n");
       assert.match(logged, /rejoin: plugin append-\w+: the export `cases` is not checked/);
       assert.match(logged, /rejoin: bucket \w+-lists: .*not commutative/);
@@ -51,9 +52,14 @@ for (const [name, connect] of Object.entries(transports)) {
       assert.match(warnings.join(), /title/);
     });
 
-    test("the warnings of a get are logged", async (t) => {
-      const warn = t.mock.method(console, "warn", () => {});
-      await client.createBucket(`${name}-behind`, { n: 1, resolver: "shopping-cart", ancestors: 2, mergeOnPut: false });
+    test("values whose ancestor is lost stay siblings", async () => {
+      await client.createBucket(`${name}-behind`, {
+        n: 1,
+        resolver: "shopping-cart",
+        edits: false,
+        ancestors: 2,
+        mergeOnPut: false,
+      });
       const carts = client.bucket(`${name}-behind`, text);
       // One writer gets further ahead of the other than the bucket retains ancestors.
       const first = await carts.put("k", '{"items":{"milk":1}}');
@@ -62,15 +68,7 @@ for (const [name, connect] of Object.entries(transports)) {
       }
       await carts.put("k", '{"items":{"jam":1,"milk":1}}', { context: first.context });
 
-      warn.mock.resetCalls();
-      await carts.get("k");
-      await carts.batchGet(["k", "missing"]);
-      await client.session().bucket(carts.name, text).get("k");
-      await carts.update("k", () => '{"items":{}}');
-      assert.equal(warn.mock.callCount(), 4);
-      for (const call of warn.mock.calls) {
-        assert.match(call.arguments[0], /^rejoin: bucket \w+-behind, key "k": .*ancestor/);
-      }
+      assert.equal((await carts.get("k")).values.length, 2);
     });
 
     test("a resolver is bound by its name, with params, and can be downloaded", async () => {

@@ -42,7 +42,9 @@ for (const [transport, connect] of Object.entries(transports)) {
     t.after(() => client.close());
     const [plain, typed, edited] = [randomUUID(), randomUUID(), randomUUID()];
     await warns((o) => client.createBucket(plain, o));
-    await warns((o) => client.createBucket(randomUUID(), { resolver: { plugin: "shopping-cart", ...o } }));
+    await warns((o) =>
+      client.createBucket(randomUUID(), { resolver: { plugin: "shopping-cart", ...o }, edits: false }),
+    );
     await warns((o) => client.call(Buckets, (stub, attempt) => stub.describe({ bucket: plain }, attempt), o));
     await client.createBucket(typed, { type: "set" });
     await client.createBucket(edited, { edits: true });

@@ -70,9 +70,9 @@ for (const [transport, client] of Object.entries(clients)) {
       const warn = t.mock.method(console, "warn", () => {});
       const given = { type: "counter", exact: false, n: 3, ttlMs: 60_000, ack: "durable", changesMs: 0 } as const;
       const typed = await newBucket(given);
-      const merged = await newBucket({ resolver: "shopping-cart" });
+      const merged = await newBucket({ resolver: "shopping-cart", edits: false });
       await client.createBucket(typed, { ...given, ifAbsent: true });
-      await client.createBucket(merged, { resolver: "shopping-cart", exact: false, ifAbsent: true });
+      await client.createBucket(merged, { resolver: "shopping-cart", edits: false, exact: false, ifAbsent: true });
       assert.equal(warn.mock.callCount(), 0);
       for (const [name, options, warning] of [
         [typed, { type: "set" }, /type="counter", not "set"/],
@@ -176,10 +176,15 @@ for (const [transport, client] of Object.entries(clients)) {
     });
 
     test("an operation returns its warnings, or logs them", async (t) => {
-      const best = client.max(await newBucket({ type: "max" }));
+      const bucket = randomUUID();
+      const properties = { type: "max", valueBytesWarn: 40n };
+      await client.call(Buckets, (buckets, attempt) => buckets.create({ bucket, properties }, attempt), {
+        effect: "write",
+        timeoutMs: 60_000,
+      });
+      const best = client.max(bucket);
       const warn = t.mock.method(console, "warn", () => {});
-      const operation = { offer: "9" };
-      for (const key of ["single", "batched", "logged"]) await best.apply(key, { offer: 1 });
+      const operation = { offer: "9".repeat(50) };
       assert.equal((await best.applyDetailed("single", operation)).warnings?.length, 1);
       assert.equal(onlyResult(await best.bucket.batchApply([{ key: "batched", operation }])).warnings?.length, 1);
       await best.apply("logged", operation);

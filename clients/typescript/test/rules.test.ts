@@ -13,7 +13,7 @@ test("a rule gives the same text here as on a node", { timeout: 300_000 }, async
   const client = await connect({ nodes: REJOIN_NODES.split(","), tls, token, timeoutMs: 20_000 });
   t.after(() => client.close());
   const { digest } = await client.pushScript("all.js", 'import { union } from "rejoin"; export const merge = union;');
-  await client.createBucket("unions", { resolver: digest });
+  await client.createBucket("unions", { resolver: digest, edits: false });
   const unions = client.bucket("unions", text);
 
   const names = ["😀", "\ufffd", "\ud83d", "é", "10", "9", "", "a", "ab", "__proto__", "toJSON"];

@@ -83,6 +83,8 @@ enum Field<'a> {
     Untimed(Untimed<'a>),
     Max(Json<'a>),
     Min(Json<'a>),
+    /// `max` or `min` has met a number and a string.
+    Mixed,
     Union(GrowOnlySet<'a>),
     Counter(PnCounter<'a>),
     ObservedRemoveSet(ObservedRemoveSet<'a>),
@@ -155,6 +157,10 @@ impl<'a> Document<'a> {
         first_undecided(&self.0, |field| match field {
             Field::Untimed(value) => value.undecided(),
             Field::Document(document) => document.undecided(),
+            Field::Mixed => Some(
+                "a number and a string cannot be compared; put a value that replaces them"
+                    .to_owned(),
+            ),
             _ => None,
         })
     }
@@ -200,6 +206,12 @@ impl<'a> Field<'a> {
             (Field::Untimed(_), timed @ Field::LastWrite(..))
             | (timed @ Field::LastWrite(..), Field::Untimed(_)) => timed,
             (Field::Untimed(one), Field::Untimed(other)) => Field::Untimed(one.join(other)),
+            (Field::Mixed, _) | (_, Field::Mixed) => Field::Mixed,
+            (Field::Max(one), Field::Max(other)) | (Field::Min(one), Field::Min(other))
+                if one.kind() != other.kind() =>
+            {
+                Field::Mixed
+            }
             (Field::Max(one), Field::Max(other)) => Field::Max(one.max(other)),
             (Field::Min(one), Field::Min(other)) => Field::Min(one.min(other)),
             (Field::Union(one), Field::Union(other)) => Field::Union(one.join(other)),
@@ -253,6 +265,7 @@ impl<'a> Field<'a> {
     fn into_json(self) -> Option<Json<'a>> {
         match self {
             Field::LastWrite(_, value) => value,
+            Field::Mixed => None,
             Field::Untimed(value) => Some(value.into_json()),
             Field::Max(value) | Field::Min(value) => Some(value),
             Field::Union(set) => Some(set.into_json()),

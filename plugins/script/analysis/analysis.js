@@ -15,7 +15,7 @@ import { checkedFunctions, EXAMPLES_MAX, ignoredNames, texts } from "./exports.j
 import { Place } from "./generator.js";
 import { examineGlobals } from "./globals.js";
 import { declaredShape, inferredShape } from "./inference.js";
-import { Pitfalls } from "./pitfalls.js";
+import { pitfalls } from "./pitfalls.js";
 import { Probes } from "./probes.js";
 import { Site } from "./rule-shape.js";
 import { RulePlace } from "./rule-values.js";
@@ -30,12 +30,12 @@ import { appliesUpgrade } from "./upgrade.js";
 /** @typedef {import("../runtime/plugin.js").Plan} Plan */
 /** @typedef {{ plan?: string, functions?: string[], isDone?: boolean }} Finding */
 
+/** Raised when a wrong result is corrected, together with `SOUND_ENGINE_MIN` of the nodes, which then upgrade stored scripts. */
+const ENGINE_GENERATION = "1";
 /** No history of the law check passes a larger limit. */
 const SIZE_MAX = 2048;
 /** No bucket takes a larger layout. It is replaced with a malformed one, so that the description stays small enough for other buckets. */
 const LAYOUT_LENGTH_MAX = 64 * 1024;
-/** Bounds the merges of all pairs of examples, which serve only for warnings. */
-const PITFALL_POLLS = 20;
 
 /** @type {Analysis} */
 let analysis;
@@ -118,7 +118,6 @@ class Analysis {
     const ancestor = ancestorUse(script, this.site, tokens);
     this.isThreeWay = ancestor.isThreeWay;
     this.warnings.push(...ancestor.warnings);
-    this.pitfalls = new Pitfalls(script, this.site, tokens);
     this.searcher = new Search(script, this.inferShapes(), this.vocabulary, this.isThreeWay);
   }
 
@@ -138,7 +137,7 @@ class Analysis {
     }
     const states = apply ? reachedStates(script, plan.operations) : [];
     const stale = states.find((state) => upgraded(script, [state])[0] !== state);
-    if (stale) this.warnings.push(`\`upgrade\` takes the new state ${stale} for an old one, and changes it; let \`apply\` return the current format`);
+    if (stale) throw `\`upgrade\` takes the new state ${stale} for an old one, and changes it; let \`apply\` return the current format`;
     examples.push(...states);
     return upgraded(script, [...examples, ...(merge ? mergedExamples(script, examples) : [])]);
   }
@@ -173,28 +172,12 @@ class Analysis {
       const paths = domain.isDeclared ? "" : site.untypedPaths().slice(0, 3).join(", ");
       if (paths) this.warnings.push(`the first writer chooses the kind of ${paths}, such as number or string, and other kinds are then refused; add \`examples\` that show it`);
     }
-    if (module.merge) this.findPitfalls();
+    if (module.merge) this.warnings.push(...pitfalls(script, site, this.tokens, this.isThreeWay));
     this.describe();
     if (this.tokens.some(({ text }) => text === "params")) plan.paramTrials = this.paramTrials();
     // The search is for the user's own code. The node's law check covers the module's rules.
     const hasOwnCode = !site || site.has("own") || domain.upgrades;
     return { plan: JSON.stringify(plan), isDone: !module.merge || !hasOwnCode };
-  }
-
-  findPitfalls() {
-    const { script, pitfalls, examples, site } = this;
-    const mergeExamples = () => {
-      for (const { siblings, ancestor, key = CALL.key, params = {} } of casesOf(script.module, "merge")) {
-        quietly(() => script.merge(siblings.map(native.write), { key, params }, ancestor === undefined ? ancestor : native.write(ancestor)));
-      }
-      for (const [index, a] of examples.entries()) for (const b of examples.slice(0, index)) quietly(() => script.merge([a, b], CALL));
-    };
-    this.plan.comparisons = pitfalls.checkTimes(this.values, () => {
-      if (!script.module.apply && (!site || site.has("own"))) quietly(() => native.bounded(mergeExamples, PITFALL_POLLS));
-    });
-    if (!script.module.apply) pitfalls.checkRemovals(this.isThreeWay);
-    pitfalls.checkLatest();
-    this.warnings.push(...pitfalls.warnings.splice(0));
   }
 
   /** @returns {Record<string, any>[]} The author's values, as cases of `validate`. */
@@ -256,6 +239,7 @@ class Analysis {
     const { fixtures, warnings } = fixturesOf(module, domain.sight.level);
     extras.push(["script", `${file}:${lineOf(this.tokens, module.merge ? "merge" : "validate")}`]);
     if (module.validate) extras.push(["validates", domain.sight.level]);
+    extras.push(["script-engine", ENGINE_GENERATION]);
     extras.push(["script-upgrade", domain.upgrades ? "yes" : "no"]);
     if (module.serial === false) extras.push(["not-serial", ""]);
     if (this.isThreeWay) extras.push(["three-way", ""]);
@@ -285,9 +269,7 @@ class Analysis {
   search() {
     const { plan } = this;
     const found = this.searcher.next();
-    const warnings = this.pitfalls.warnings.splice(0);
-    for (const warning of warnings) plan.extras.push(["warning", warning]);
-    if (!found) return warnings.length ? { plan: JSON.stringify(plan) } : {};
+    if (!found) return {};
     if (found.isBroken) plan.samples.unshift(found.sample);
     else plan.samples.push(found.sample);
     if (found.ancestor) plan.extras.push(["script-ancestor", found.ancestor]);

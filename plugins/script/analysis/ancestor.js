@@ -10,7 +10,7 @@ const PARTS = ["ancestor", ...CALL_PARTS, ...PROBED];
 const SIGNATURE = "it is called with (a, b, { ancestor, key, params })";
 
 /**
- * A slip in a function within a rule refuses the script. In a plain `merge`, which 0.3.0 accepted, it gives a warning.
+ * Throws if a function takes its third argument for something that it is not.
  * @param {import("../runtime/script.js").Script} script
  * @param {import("./rule-shape.js").Site | undefined} site
  * @param {import("./tokens.js").Token[]} tokens
@@ -29,11 +29,10 @@ export function ancestorUse({ module, file }, site, tokens) {
     const { needed, optional, escapes } = parameters.use(2);
     const parts = [...needed, ...optional];
     const unknown = parts.find((part) => !PARTS.includes(part));
-    if (unknown) warnings.push(`${name} reads \`${unknown}\`, which its third argument does not have; ${SIGNATURE} ${place}`);
-    if (parameters.seemsOlderValue(2)) warnings.push(`the third argument of ${name} is not the ancestor itself; ${SIGNATURE} ${place}`);
+    if (unknown) throw `${name} reads \`${unknown}\`, which its third argument does not have; ${SIGNATURE} ${place}`;
+    if (parameters.seemsOlderValue(2)) throw `the third argument of ${name} is not the ancestor itself; ${SIGNATURE} ${place}`;
     uses ||= parts.includes("ancestor") || (escapes && isNamed);
   }
-  if (site && warnings.length) throw warnings[0];
   if (hasEdited && !uses) warnings.push(`${WITHOUT_EDITS}\`edited\` gets no ancestor; pass your function's third argument on to the rule ${place}`);
   if (uses && module.apply) warnings.push(`the \`merge\` of a data type gets no ancestor ${place}`);
   return { isThreeWay: uses && !module.apply, warnings };

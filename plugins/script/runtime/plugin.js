@@ -2,15 +2,13 @@
 //
 // Invariant: whatever a script throws keeps the siblings or refuses the write.
 
-import { observer } from "../rules/rules.js";
 import { supply, undefinedParam, watchAbsent } from "./absent.js";
 import { prepare } from "./environment.js";
-import { checkFit, fitSummary } from "./fit.js";
+import { fitSummary } from "./fit.js";
 import { LOG_WARN, native } from "./native.js";
 import { nearestNumber } from "./numbers.js";
 import { paramWarnings } from "./params.js";
 import { Script, UnfitValue } from "./script.js";
-import { mayBeMixed, mixedTimes } from "./times.js";
 import { VariantMerge } from "./variants.js";
 
 /** @typedef {[number, string, string]} Answer */
@@ -22,15 +20,12 @@ import { VariantMerge } from "./variants.js";
  * @property {string[][]} samples Each is a key, followed by its siblings.
  * @property {string[]} operations
  * @property {[string, string][]} extras Of `describe`.
- * @property {import("./times.js").Comparison[]} [comparisons] Where a put is checked for doubtful times.
  * @property {import("./params.js").ParamTrials} [paramTrials] Only if the script mentions params.
  */
 
 const OK = 0;
 const REFUSED = 1;
 const KEEP_SIBLINGS = 3;
-/** Of one merge, so that a large one needs hardly more fuel. */
-const TIME_CHECKS_MAX = 16;
 /** With three bytes for each character, the samples and extras of a plan and its `script-fit` still fit into a description. */
 const DESCRIBED_LENGTH_MAX = 64 * 1024;
 
@@ -52,7 +47,7 @@ export function install(request) {
   identity = [name, version];
   prepare(plan.domain.inherited);
   script = new Script(file, source, plan.domain);
-  const summary = fitSummary(script, plan.comparisons ?? []);
+  const summary = fitSummary(script);
   if (summary && planText.length + summary.length <= DESCRIBED_LENGTH_MAX) plan.extras.push(["script-fit", summary]);
   return "{}";
 }
@@ -83,8 +78,10 @@ export function resolve(key, siblings, extras, params) {
   try {
     if (extras.upgrade && siblings.length === 1) return [OK, script.upgraded(siblings[0] ?? "", call(key, params)), ""];
     // A node passes a single sibling to learn whether it could be merged.
-    if (siblings.length === 1) return [OK, checkFit(script, plan.comparisons ?? [], siblings[0] ?? "", call(key, params)), ""];
-    logMixedTimes();
+    if (siblings.length === 1) {
+      script.fitting(siblings[0] ?? "", call(key, params));
+      return [OK, "", ""];
+    }
     if (extras.edits && script.rule) return [OK, new VariantMerge(script, call(key, params)).run(script.rule, siblings), ""];
     return [OK, script.merge(siblings, call(key, params), extras.ancestor), ""];
   } catch (error) {
@@ -127,16 +124,6 @@ export function apply(key, state, operation, actor, counter, now, params) {
 /** @type {(key: string, state: ArrayBuffer, params: ArrayBuffer) => Answer} */
 export function view(key, state, params) {
   return refusing("application/json", () => script.view(state, call(key, params)));
-}
-
-function logMixedTimes() {
-  let checks = 0;
-  observer.onCompare = (kind, a, b) => {
-    if (!mayBeMixed(a, b)) return;
-    const warning = mixedTimes(kind, a, b);
-    if (warning) native.log(LOG_WARN, warning);
-    if (warning || ++checks === TIME_CHECKS_MAX) observer.onCompare = undefined;
-  };
 }
 
 /** @type {(given: import("./script.js").Call, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>) => void} */

@@ -1,7 +1,7 @@
 // A user's module, called with JSON text. Every method throws if the script, or what it is given or returns, is at fault.
 
 import "../rules/index.js";
-import { definitions, Unmergeable } from "../rules/rules.js";
+import { definitions, Unmergeable, usage } from "../rules/rules.js";
 import { quietly } from "./absent.js";
 import { incomparable } from "./comparable.js";
 import { clashOf } from "./environment.js";
@@ -44,6 +44,7 @@ export class Script {
     this.file = file;
     this.module = native.evaluate(file, source);
     native.finish();
+    usage.isDataType = Boolean(this.module.apply);
     this.domain = domain;
     /** @type {Set<string>} The exports that have made a promise. */
     this.asynchronous = new Set();
@@ -97,8 +98,9 @@ export class Script {
     for (let index = 1; index < siblings.length; index++) {
       const sibling = this.value(siblings[index] ?? "", "a sibling", call, numbersOf(index));
       // It is read for each call, because a script may change it.
-      const given = ancestor === undefined ? call : { ...call, ancestor: this.ancestor(ancestor, call) };
+      const given = ancestor === undefined ? call : { ...call, ancestor: this.value(ancestor, "the ancestor", call) };
       const result = this.invoke("merge", merged, sibling, given);
+      if (result === null && merged !== null && sibling !== null) throw new Error(`\`merge\` in ${this.file} returned null, which would discard both values`);
       text = written(result, "merge");
       // The next merge gets what another node would read. After the last one, reading it again serves only to report a misfit.
       if (index + 1 < siblings.length || misfit(result, this.domain.values)) merged = this.value(text, "the result of `merge`", call);
@@ -213,21 +215,6 @@ export class Script {
    */
   explain(error) {
     return explain(error, this.file);
-  }
-
-  /**
-   * Without the ancestor, the module's rules keep the siblings where they needed it. A user's function might revert an edit.
-   * @param {Json} text
-   * @param {Call} call
-   * @returns {unknown}
-   */
-  ancestor(text, call) {
-    try {
-      return this.value(text, "the ancestor", call);
-    } catch (error) {
-      if (this.rule && this.domain.values.any) return undefined;
-      throw error;
-    }
   }
 
   /**

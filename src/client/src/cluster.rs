@@ -254,6 +254,7 @@ impl Client {
         let asked = proto::CreateBucketRequest {
             bucket: name.into(),
             properties: Some(properties),
+            allow_unlawful: false,
         };
         let send = |NodeAttempt { line, left, .. }| {
             let asked = timed(asked.clone(), left);

@@ -19,6 +19,11 @@ impl PreviousRelease {
         }
     }
 
+    /// Whether faulty plugins keep their versions. Such a node would call a newer script as it calls its own.
+    pub fn holds_plugin_upgrades(self) -> bool {
+        self.is_present
+    }
+
     /// Whether new receipts leave a save's `from` out of their hash. Otherwise such a node would take a retry for a reused id.
     pub fn hashes_only_values(self) -> bool {
         self.is_present

@@ -4,7 +4,7 @@
 //!
 //! Invariant: where the two documents are equal, nothing is noted.
 
-use crate::layout::{Layout, Members, Name, Split};
+use crate::layout::{Layout, Members, Name, Split, is_blank_id};
 use crate::node::{Addition, FieldNode, FieldValue, Intent, Stamp, insert};
 use crate::resplit;
 use crate::seen::{SaveDot, SeenSaves};
@@ -29,6 +29,10 @@ pub enum DocumentError {
         "each item of {path:.200} must be an object with a field `{id}`, and no two may have the same"
     )]
     Ids { path: String, id: String },
+    #[error(
+        "an item of the list {path:.200} has a null or empty `{id}`, so it could not be told from another writer's item; give it an id of its own"
+    )]
+    BlankId { path: String, id: String },
     #[error(
         "the bucket's rule has changed how {path:.200} is merged, and another save has changed it since you read it"
     )]
@@ -217,6 +221,10 @@ impl SaveDifference<'_> {
             if from.is_empty() && to.is_none() {
                 continue;
             }
+            // A stored item with such an id may stay as it is, or be removed.
+            if to.is_some_and(|to| !from.iter().any(|old| old.is_identical(to))) {
+                check_id(position.layout, &child.name)?;
+            }
             let layout = position.layout.child(&child.name);
             let inner = Position {
                 layout,
@@ -269,8 +277,11 @@ impl DocumentError {
         }
     }
 
-    fn within(mut self, name: &str) -> Self {
-        if let Self::Ids { path, .. } | Self::Resplit { path } = &mut self {
+    /// The same error, as seen from the container that has this field or member.
+    pub fn within(mut self, name: &str) -> Self {
+        if let Self::Ids { path, .. } | Self::BlankId { path, .. } | Self::Resplit { path } =
+            &mut self
+        {
             *path = format!("/{name}{path}");
         }
         self
@@ -307,6 +318,7 @@ fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, DocumentEr
     match (split.members(value), &split, value) {
         (Some(members), ..) => {
             let members = members.into_iter().map(|(name, member)| {
+                check_id(layout, &name)?;
                 let member =
                     checked(member, layout.child(&name)).map_err(|error| error.within(&name))?;
                 Ok((name, member))
@@ -318,6 +330,16 @@ fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, DocumentEr
             id: id.to_string(),
         }),
         _ => Ok(value.clone()),
+    }
+}
+
+fn check_id(list: &Layout, name: &str) -> Result<(), DocumentError> {
+    match list {
+        Layout::Keyed(id, _) if is_blank_id(name) => Err(DocumentError::BlankId {
+            path: String::new(),
+            id: id.to_string(),
+        }),
+        _ => Ok(()),
     }
 }
 

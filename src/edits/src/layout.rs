@@ -247,6 +247,11 @@ impl Split {
     }
 }
 
+/// Whether this canonical JSON is what programs write for an id that they do not have yet.
+pub fn is_blank_id(id: &str) -> bool {
+    matches!(id, "null" | r#""""# | "[]" | "{}")
+}
+
 fn name<'a>(id: &Json<'a>) -> Name<'a> {
     match id {
         Json::Scalar(text) if text.starts_with('"') && !text.contains('\\') => Cow::Borrowed(text),

@@ -23,6 +23,6 @@ pub use difference::{DocumentEdit, DocumentError};
 pub use document::{Document, Save, Saved};
 pub use encoding::{Damaged, StoredDocument, Summary};
 pub use inspection::{removed, without_latest};
-pub use layout::{Layout, LayoutError};
+pub use layout::{Layout, LayoutError, is_blank_id};
 pub use seen::{SaveActor, SaveDot, SeenSaves};
 pub use view::View;

@@ -21,6 +21,7 @@ use crate::inspection::{StructureLimits, inspect};
 use crate::instrument::{CodeMap, instrument};
 use crate::plugin_store::{PluginStore, apart, disk};
 use crate::script::Packer;
+use crate::script::SOUND_ENGINE_MIN;
 use crate::script_code::SHARED;
 use crate::script_engine_store::ScriptEngineStore;
 use crate::turns::Turns;
@@ -32,6 +33,7 @@ use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
+use rejoin_edits::DocumentError;
 use rejoin_system::supervisor::Supervisor;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -498,6 +500,14 @@ impl Library {
             .is_some_and(|loaded| loaded.admitted.description.script.is_some())
     }
 
+    /// Whether it is a script whose engine is known to give wrong results. False for a plugin that is not loaded.
+    pub fn has_faulty_engine(&self, digest: Digest) -> bool {
+        self.loaded(digest).is_some_and(|loaded| {
+            let description = &loaded.admitted.description;
+            description.script.is_some() && description.script_engine < SOUND_ENGINE_MIN
+        })
+    }
+
     /// Whether the plugin is a script that may have a warning for this value. False for a plugin that is not loaded.
     pub fn may_misfit(&self, digest: Digest, value: &[u8]) -> bool {
         self.loaded(digest).is_some_and(|loaded| {
@@ -505,6 +515,21 @@ impl Library {
             description.script.is_some()
                 && !(description.script_fit.as_ref()).is_some_and(|test| test.passes(value))
         })
+    }
+
+    /// Fails if a loaded script has a rule `byId`, for which the value has an item whose id is null or empty.
+    pub fn check_ids(&self, digest: Digest, value: &[u8]) -> Result<(), DocumentError> {
+        let loaded = self.loaded(digest);
+        let test = loaded
+            .as_ref()
+            .and_then(|loaded| loaded.admitted.description.script_fit.as_ref());
+        test.map_or(Ok(()), |test| test.check_ids(value))
+    }
+
+    /// Whether its merges depend on the ancestor. One that is not loaded is assumed to.
+    pub fn takes_ancestor(&self, digest: Digest) -> bool {
+        self.loaded(digest)
+            .is_none_or(|loaded| loaded.admitted.description.is_three_way)
     }
 
     /// Whether its bytes are on the disk, as far as anybody has looked.

@@ -106,7 +106,7 @@ reasons! {
         QueryRefused = "QUERY_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the query of a get, or the query exceeds 64 KiB or came with `raw`.", "Fix the query; the message has the plugin's code and text.";
         BucketNotTyped = "BUCKET_NOT_TYPED", [FailedPrecondition], [NotStored], "An operation or a query was sent to a bucket that has no type.", "Use a put or a plain get, or a bucket created with `--type`.";
         ViewFailed = "VIEW_FAILED", [FailedPrecondition, Unavailable], [NotStored], "The bucket's type could not make the view of a key.", "Retry if it is `UNAVAILABLE`. Otherwise fix or resume the plugin; a raw get returns the state, and a scan goes on with `allow_failed_views`.";
-        InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type, or the bucket's resolver cannot parse it.", "Apply an operation, or put what the library's client or a raw get returned.";
+        InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type, the bucket's resolver cannot parse it, or one of its items has a null or empty id.", "Apply an operation, put what the library's client or a raw get returned, or give the item an id.";
         RequestIdReused = "REQUEST_ID_REUSED", [InvalidArgument], [NotStored], "The request id was already used for a different write to this key.", "Use a new id for each write, and repeat it only in retries.";
         TokenUnusable = "TOKEN_UNUSABLE", [Unavailable], [NotStored, Unknown], "The node cannot store the write under its [write token](reference/write-tokens.md#when-a-token-cannot-be-used).", "If no other attempt may be stored, send the write without a token. Otherwise repeat it at another node.";
         TokenReused = "TOKEN_REUSED", [InvalidArgument], [NotStored, Unknown], "The write token was already used for a different write to this key.", "Use a new token for each write, and repeat the write unchanged.";
@@ -188,7 +188,7 @@ reasons! {
     }
     "Managing plugins" {
         NoSuchPlugin = "NO_SUCH_PLUGIN", [NotFound], [NotStored], "No plugin matches the name or digest, or this node lacks its bytes.", "See `rejoin plugin list`; push it.";
-        UnlawfulResolver = "UNLAWFUL_RESOLVER", [FailedPrecondition], [NotStored], "The resolver broke a law, so it may not merge on put.", "Fix it, or bind it with merge on put off.";
+        UnlawfulResolver = "UNLAWFUL_RESOLVER", [FailedPrecondition], [NotStored], "The resolver broke a law, so it may not be bound, or may not merge on put.", "Fix it, or bind it with `allow_unlawful` and without merge on put.";
         WrongRole = "WRONG_ROLE", [InvalidArgument], [NotStored], "The plugin does not export the role that it is to be bound in.", "Bind one that does.";
         BadRole = "BAD_ROLE", [InvalidArgument], [NotStored], "The role has an unknown value.", "Use resolver, validator or both.";
         BadParams = "BAD_PARAMS", [InvalidArgument], [NotStored], "The plugin's `check-params` refused the params.", "Fix the params.";

@@ -291,6 +291,19 @@ pub fn unlawful(finding: &str) -> Status {
     )
 }
 
+/// For a resolver that breaks a law which it claims.
+pub fn disproved(counterexample: &str) -> Status {
+    let error = format!(
+        "this resolver was not bound, because gets would show wrong merges. Law check: {counterexample}. Correct it, or use it in a bucket with `--edits`; to bind it anyway, pass `--allow-unlawful`"
+    );
+    new(
+        Code::FailedPrecondition,
+        Reason::UnlawfulResolver,
+        Some(Outcome::NotStored),
+        error,
+    )
+}
+
 pub fn of_storage(error: StorageError) -> Status {
     new(Code::Internal, Reason::Storage, None, error)
 }

@@ -22,6 +22,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         incident: None,
         usage: None,
         upgrades: Vec::new(),
+        needs_edits_choice: false,
         validator_level: String::new(),
         uses_write_tokens: false,
         is_merge_on_put_withheld: false,

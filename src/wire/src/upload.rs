@@ -9,3 +9,6 @@ pub const THREE_WAY_REMARK: &str = "resolver: it uses the ancestor, if its bucke
 
 /// The remark on a resolver whose layout has `latest`, for which the command line suggests `--edits`.
 pub const EDITS_REMARK: &str = "resolver: it uses `latest`, which needs a bucket that merges edits";
+/// The remark on a resolver that would undo removals without edits, for which the command line suggests them too.
+pub const PARTS_REMARK: &str =
+    "resolver: it merges the parts of a value, so its bucket must say whether it merges edits";

@@ -277,6 +277,7 @@ impl SecuredNode {
         let asked = || proto::CreateBucketRequest {
             bucket: bucket.to_owned(),
             properties: Some(of_one_node()),
+            allow_unlawful: false,
         };
         until("the node has its cluster", async || {
             match admin.try_create(asked()).await {

@@ -2,6 +2,7 @@
 
 mod ancestors;
 mod cautions;
+mod choice;
 mod copies;
 mod layouts;
 mod lists;

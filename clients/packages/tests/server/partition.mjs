@@ -8,7 +8,7 @@ import { startDevCluster } from "rejoin-client/testing";
 const cluster = await startDevCluster({ faults: true });
 const first = await connect({ nodes: cluster.nodes[0], discover: false, timeoutMs: 30_000 });
 const third = await connect({ nodes: cluster.nodes[2], discover: false, timeoutMs: 30_000 });
-await first.createBucket("carts", { resolver: "shopping-cart", r: 1, w: 1 });
+await first.createBucket("carts", { resolver: "shopping-cart", edits: false, r: 1, w: 1 });
 const left = first.bucket("carts", text);
 const right = third.bucket("carts", text);
 await left.put("ready", '{"items":{}}', { w: 3 });

@@ -8,7 +8,7 @@ from rejoin.testing import DevCluster, DevClusterError
 
 def test_carts_merge_after_a_partition(rejoin_cluster: DevCluster) -> None:
     with rejoin_cluster.connect("n1", timeout=30) as first, rejoin_cluster.connect("n3", timeout=30) as third:
-        first.create_bucket("carts", resolver="shopping-cart", r=1, w=1)
+        first.create_bucket("carts", resolver="shopping-cart", edits=False, r=1, w=1)
         left, right = first.bucket("carts"), third.bucket("carts")
         left.put("ready", '{"items":{}}', w=3)
         with pytest.raises(DevClusterError, match="no such node"):

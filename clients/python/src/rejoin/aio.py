@@ -170,6 +170,7 @@ class Client:
         validator_params: Mapping[str, object] | str | bytes = b"",
         last_write_wins: bool = False,
         merge_on_put: bool | None = None,
+        allow_unlawful: bool = False,
         ancestors: int | None = None,
         ttl: timedelta | None = None,
         keep_expiry: bool | None = None,
@@ -197,13 +198,16 @@ class Client:
         the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` names each given
         property that the bucket does not have. A plugin's name means its newest version, unless it is built in.
 
+        A resolver that merges the parts of a value, such as `shopping-cart`, needs `edits=True` or `edits=False`. One
+        that breaks a law which it claims is refused with `UNLAWFUL_RESOLVER`, unless `allow_unlawful` is set.
+
         With `write_tokens`, clients repeat a late or broken write, and it is stored once. `exact` implies it.
 
         Only an administrator may create a bucket. With `exist_ok`, any role in an existing bucket is enough.
 
-        The node's warnings, such as that the resolver breaks a law of merging, go to the logger `rejoin`.
+        The node's warnings go to the logger `rejoin`.
         """
-        request = buckets_pb2.CreateBucketRequest(bucket=name, properties=properties)
+        request = buckets_pb2.CreateBucketRequest(bucket=name, properties=properties, allow_unlawful=allow_unlawful)
         named = buckets_pb2.Properties(
             type=_reference(type),
             edits=edits,

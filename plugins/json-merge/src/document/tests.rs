@@ -36,6 +36,12 @@ fn each_field_is_merged_by_its_own_rule() {
 }
 
 #[test]
+fn a_number_and_a_string_stay_siblings() {
+    let reason = kept(ARTICLE, &[r#"{"views":10}"#, r#"{"views":"9"}"#]);
+    assert!(reason.contains("cannot be compared"), "{reason}");
+}
+
+#[test]
 fn each_field_keeps_its_own_write_time_through_merges() {
     // By one time for the whole document, c would win both fields or none.
     let a = r#"{"$at":{"x":5},"x":"a"}"#;

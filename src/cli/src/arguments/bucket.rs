@@ -40,8 +40,9 @@ pub struct CreateBucket {
     #[arg(long, requires = "data_type")]
     pub exact: bool,
     /// Store JSON documents, and merge concurrent saves field by field, so that every edit holds. Cannot be changed later.
-    #[arg(long)]
-    pub edits: bool,
+    /// A resolver that merges the parts of a value needs either this or --edits=false.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub edits: Option<bool>,
     /// Store keys together if they are equal up to this text, so that a scan of them is fast. Cannot be changed later.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub collection_separator: Option<String>,
@@ -58,6 +59,9 @@ pub struct SetBucket {
     pub bucket: String,
     #[command(flatten)]
     pub properties: BucketProperties,
+    /// With `=false`: confirm that a bucket without edits is to get a resolver that can undo removals.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub edits: Option<bool>,
     /// Unbind the resolver; siblings are shown, unless --last-write-wins is given.
     #[arg(long, conflicts_with = "resolver")]
     pub unbind_resolver: bool,
@@ -113,6 +117,9 @@ pub struct BucketProperties {
     /// Fuel limit per resolver call [default: the plugin's measured need, at least 50 million].
     #[arg(long, value_name = "UNITS")]
     pub resolver_fuel: Option<u64>,
+    /// Bind the resolver even if it breaks a law that it claims. Gets may then show wrong merges.
+    #[arg(long)]
+    pub allow_unlawful: bool,
     /// Keep the sibling with the latest write time, and drop the rest.
     #[arg(long)]
     pub last_write_wins: bool,

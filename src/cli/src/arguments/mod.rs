@@ -345,7 +345,7 @@ pub enum BucketCommand {
     #[command(example = "rejoin bucket create notes")]
     #[command(example = "rejoin bucket create likes --type counter")]
     #[command(example = "rejoin bucket create feed --collection-separator /")]
-    #[command(example = "rejoin bucket create carts --resolver shopping-cart --w 1")]
+    #[command(example = "rejoin bucket create carts --resolver shopping-cart --edits --w 1")]
     #[command(example = "rejoin bucket create sessions --last-write-wins --ttl 12h")]
     Create(Box<CreateBucket>),
     /// Change only the given properties of a bucket, and print their old and new values.

@@ -117,6 +117,12 @@ pub struct Activate {
     /// Whether a put merges its value with concurrent siblings through the resolver, and stores the result.
     #[arg(long, value_name = "BOOL")]
     pub merge_on_put: Option<bool>,
+    /// With `=false`: confirm that a bucket without edits is to get a resolver that can undo removals.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub edits: Option<bool>,
+    /// Bind the resolver even if it breaks a law that it claims. Gets may then show wrong merges.
+    #[arg(long)]
+    pub allow_unlawful: bool,
     /// A member that need not have the plugin yet; it returns siblings until it does. May be given several times.
     #[arg(long, value_name = "NODE")]
     pub without: Vec<String>,

@@ -262,6 +262,7 @@ impl Restore {
         let request = proto::CreateBucketRequest {
             bucket: name.as_str().to_owned(),
             properties: Some(wanted),
+            allow_unlawful: false,
         };
         let mut request = self.connection.binding_request(request);
         request.metadata_mut().insert(wire::RESTORED, 1.into());

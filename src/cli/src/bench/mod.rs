@@ -124,7 +124,12 @@ async fn create_bucket(
     let mut buckets = connection.buckets();
     let request = connection.binding_request(proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
-        properties: Some(properties),
+        // The load writes whole values, and the bucket is thrown away.
+        properties: Some(proto::Properties {
+            edits: Some(properties.edits()),
+            ..properties
+        }),
+        allow_unlawful: true,
     });
     let reply = ProgressLine::new(format).during("creating the bucket", buckets.create(request));
     match reply.await {

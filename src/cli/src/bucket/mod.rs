@@ -78,6 +78,7 @@ async fn create(
     let request = proto::CreateBucketRequest {
         bucket: create.bucket,
         properties: Some(asked),
+        allow_unlawful: create.properties.allow_unlawful,
     };
     let reply = if has_plugin {
         let attempt = || async {
@@ -138,11 +139,16 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     if let Some(path) = set.reset.iter().find(|path| set.is_set(path)) {
         anyhow::bail!("--reset names {path}, which another option sets; remove one of them");
     }
-    let properties = properties(set.properties, connection).await?;
+    let allow_unlawful = set.properties.allow_unlawful;
+    let properties = proto::Properties {
+        edits: set.edits,
+        ..properties(set.properties, connection).await?
+    };
     let request = proto::UpdateBucketRequest {
         bucket: set.bucket.clone(),
         properties: Some(properties),
         update_mask: Some(prost_types::FieldMask { paths }),
+        allow_unlawful,
     };
     let attempt = || async {
         let request = connection.binding_request(request.clone());
@@ -170,7 +176,7 @@ impl CreateBucket {
     /// Adds the properties that only a new bucket takes, except its type.
     pub(crate) fn with_fixed(&self, properties: proto::Properties) -> proto::Properties {
         proto::Properties {
-            edits: self.edits.then_some(true),
+            edits: self.edits,
             exact: self.exact.then_some(true),
             collection_separator: self.collection_separator.clone().unwrap_or_default(),
             request_ids: self.request_ids.clone().unwrap_or_default(),
@@ -205,6 +211,7 @@ impl SetBucket {
             resolver,
             resolver_params,
             resolver_fuel,
+            allow_unlawful: _,
             last_write_wins,
             validator,
             validator_params,
@@ -225,6 +232,7 @@ impl SetBucket {
             changes_bytes,
         } = &self.properties;
         let given = [
+            ("edits", self.edits.is_some()),
             ("n", n.is_some()),
             ("r", r.is_some()),
             ("w", w.is_some()),

@@ -7,7 +7,8 @@ use super::rules::{NamedRule, RuleBook};
 use crate::bucket::settings_of;
 use crate::failure::FailureKind;
 use rejoin_core::bucket::Properties;
-use rejoin_server::plugins::shipped::ShippedPlugin;
+use rejoin_core::names::Digest;
+use rejoin_server::plugins::shipped::{ShippedBuild, ShippedPlugin};
 use rejoin_wire::bucket::{decode, encode};
 use rejoin_wire::bucket_update::{FIELDS, differs};
 use rejoin_wire::proto::v1 as proto;
@@ -45,6 +46,8 @@ pub struct BucketPlan {
     pub rules: [Option<NamedRule>; 2],
     /// The fields that differ between `current` and `wanted`.
     pub changed: Vec<&'static str>,
+    /// The file overrides the law check.
+    pub allows_unlawful: bool,
 }
 
 impl BucketPlan {
@@ -70,6 +73,7 @@ impl BucketPlan {
             asked,
             rules,
             changed: Vec::new(),
+            allows_unlawful: entry.create.properties.allow_unlawful,
         };
         plan.fill_fuel();
         plan.wanted.merge_on_put = Some(plan.merges_on_put());
@@ -78,6 +82,17 @@ impl BucketPlan {
             .retain(|field| differs(&plan.current, &plan.wanted, field));
         if plan.found.is_some() {
             plan.check_change(means)?;
+        }
+        let is_kept = plan
+            .found
+            .as_ref()
+            .is_some_and(|found| found.needs_edits_choice)
+            && !plan.rebinds(RESOLVER);
+        let build = plan.rules[RESOLVER]
+            .as_ref()
+            .and_then(|rule| ShippedBuild::by_digest(Digest::parse(&rule.digest)?));
+        if is_kept || build.is_some_and(ShippedBuild::merges_parts) {
+            plan.check_edits_line()?;
         }
         Ok(plan)
     }
@@ -98,6 +113,21 @@ impl BucketPlan {
         let roles =
             roles.filter(move |role| self.rebinds(*role) || (*role == VALIDATOR && has_new_mode));
         roles.filter_map(|role| Some((role, self.rules[role].as_ref()?)))
+    }
+
+    /// For a resolver that merges the parts of a value.
+    pub fn check_edits_line(&self) -> anyhow::Result<()> {
+        if self.asked.edits.is_some() || !self.asked.r#type.is_empty() {
+            return Ok(());
+        }
+        let remedy = if self.found.is_some() {
+            "Add `edits = false` to keep the bucket as it is. To keep removals, move the data to a new bucket with `edits = true`"
+        } else {
+            "We recommend `edits = true`, which keeps removals. If clients never remove anything, add `edits = false`"
+        };
+        Err(FailureKind::Refused.error(format!(
+            "say whether the bucket merges edits: without them, its rule brings back what one of two concurrent writers has removed. {remedy}"
+        )))
     }
 
     fn fill_fuel(&mut self) {

@@ -53,6 +53,9 @@ fn lines_of(bucket: &proto::Bucket, book: &RuleBook<'_>) -> Vec<(String, Value)>
             lines.push((PARAMS[role].to_owned(), params_value(&bound.params)));
         }
     }
+    if bucket.needs_edits_choice && !has.edits() {
+        lines.push(("edits".to_owned(), false.into()));
+    }
     let has_chosen_fuel = |role| {
         binding(&has, role).is_some_and(|bound| {
             let usual = book.status(&bound.plugin).map(|it| it.default_fuel);

@@ -34,6 +34,7 @@ impl DeployStep {
             return Self::Create(proto::CreateBucketRequest {
                 bucket,
                 properties: Some(properties),
+                allow_unlawful: plan.allows_unlawful,
             });
         }
         if let Some((role, wanted)) = activated(plan) {
@@ -42,13 +43,14 @@ impl DeployStep {
         let mut paths = plan.changed.clone();
         if plan.rebinds(RESOLVER) || plan.rebinds(VALIDATOR) {
             // Where one of these is not named, the node infers it from the others.
-            paths.extend(["policy", "resolver", "validator", "merge_on_put"]);
+            paths.extend(["policy", "resolver", "validator", "merge_on_put", "edits"]);
         }
         let paths = paths.into_iter().map(str::to_owned).collect();
         Self::Update(proto::UpdateBucketRequest {
             bucket,
             properties: Some(properties),
             update_mask: Some(prost_types::FieldMask { paths }),
+            allow_unlawful: plan.allows_unlawful,
         })
     }
 
@@ -142,6 +144,8 @@ fn activation(
         merge_on_put: plan.asked.merge_on_put.or(is_turned_off.then_some(false)),
         without: without.to_vec(),
         dry_run: false,
+        allow_unlawful: plan.allows_unlawful,
+        edits: plan.asked.edits,
     }
 }
 

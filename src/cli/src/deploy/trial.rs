@@ -23,6 +23,7 @@ use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_sandbox::fixtures::host_failure;
 use rejoin_sandbox::library::{Admitted, Library};
+use rejoin_server::plugins::edits_choice::merges_parts;
 use rejoin_server::plugins::layout::layout_of;
 use rejoin_wire::bucket::decode;
 use rejoin_wire::proto::v1 as proto;
@@ -112,6 +113,19 @@ async fn check(
         return Ok(());
     }
     layout_of(&admitted, plan.wanted.edits()).map_err(|why| refused(&why))?;
+    if merges_parts(&admitted) {
+        plan.check_edits_line()?;
+    }
+    let is_exempt = plan.allows_unlawful || plan.wanted.edits() || !plan.wanted.r#type.is_empty();
+    let laws = rule
+        .laws
+        .as_ref()
+        .filter(|_| params.is_empty() && !is_exempt);
+    if let Some(counterexample) = laws.and_then(|laws| laws.disproof(admitted.description.laws)) {
+        return Err(refused(&format!(
+            "would show wrong merges; correct it, or bind it anyway with `allow-unlawful = true`. Law check: {counterexample}"
+        )));
+    }
     if !plan.wanted.r#type.is_empty() {
         if !admitted.is_updater {
             return Err(refused(&"defines no operations, so it cannot be a type"));

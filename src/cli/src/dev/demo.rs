@@ -157,6 +157,7 @@ async fn create_bucket(
     let request = node.binding_request(proto::CreateBucketRequest {
         bucket: bucket.to_owned(),
         properties: Some(properties.clone()),
+        allow_unlawful: false,
     });
     let nodes_reached = match node.buckets().create(request).await {
         // An earlier demo has used the same folder.
@@ -167,6 +168,7 @@ async fn create_bucket(
                 bucket: bucket.to_owned(),
                 properties: Some(properties),
                 update_mask: Some(prost_types::FieldMask { paths }),
+                allow_unlawful: false,
             });
             let updated = node.buckets().update(request).await?;
             updated.into_inner().nodes_reached

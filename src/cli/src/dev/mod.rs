@@ -226,7 +226,7 @@ impl Display for DevView {
         writeln!(f, "  {rejoin} apply visits post-1 '{{\"increment\":1}}'")?;
         writeln!(
             f,
-            "  {rejoin} bucket create groceries --resolver shopping-cart"
+            "  {rejoin} bucket create groceries --resolver shopping-cart --edits"
         )?;
         writeln!(
             f,

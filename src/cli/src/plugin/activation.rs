@@ -34,6 +34,8 @@ pub async fn activate(
         merge_on_put: activate.merge_on_put,
         without: activate.without,
         dry_run: activate.dry_run,
+        allow_unlawful: activate.allow_unlawful,
+        edits: activate.edits,
     };
     let reply = send(&request, connection, format).await?;
     let names = connection.plugin_names(format).await;

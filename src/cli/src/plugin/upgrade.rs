@@ -188,6 +188,13 @@ impl BucketUpgrade<'_> {
             role: role.into(),
             without: self.arguments.without.clone(),
             dry_run: self.arguments.dry_run,
+            // The bucket keeps its rule, whose grade does not fall.
+            allow_unlawful: true,
+            edits: self
+                .bucket
+                .properties
+                .as_ref()
+                .map(proto::Properties::edits),
             ..proto::ActivateRequest::default()
         };
         let reply = activation::send(&request, self.connection, self.format).await?;

@@ -16,7 +16,7 @@ use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_sandbox::script::FIRST_VERSION;
 use rejoin_wire::proto::v1 as proto;
-use rejoin_wire::upload::{EDITS_REMARK, RESTORED_HEADER, THREE_WAY_REMARK};
+use rejoin_wire::upload::{EDITS_REMARK, PARTS_REMARK, RESTORED_HEADER, THREE_WAY_REMARK};
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
@@ -126,7 +126,12 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
     if role == "resolver" && view.remarks.iter().any(|remark| remark == THREE_WAY_REMARK) {
         options += " --ancestors 2";
     }
-    if role == "resolver" && view.remarks.iter().any(|remark| remark == EDITS_REMARK) {
+    if role == "resolver"
+        && view
+            .remarks
+            .iter()
+            .any(|remark| remark == EDITS_REMARK || remark == PARTS_REMARK)
+    {
         options += " --edits";
     }
     format.note(format_args!("next: rejoin bucket create NAME {options}"));

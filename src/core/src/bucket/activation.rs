@@ -21,6 +21,9 @@ pub const PAUSED: &str = "paused by operator; go on with `rejoin plugin resume`"
 /// The same while it is quarantined.
 pub const QUARANTINED: &str = "the resolver is quarantined because two nodes got different results from it; see `rejoin bucket describe`";
 
+/// Why gets return siblings after an incident.
+pub const BROKEN_LAW: &str = "the resolver has broken a law of merging, so its merges are not shown; see `rejoin bucket describe`";
+
 /// The plugins of a bucket over time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Activation {
@@ -30,6 +33,8 @@ pub struct Activation {
     pub is_paused: bool,
     /// The same after a failed audit. Not stored here: the catalog derives it from the resolver's incidents.
     pub is_quarantined: bool,
+    /// The resolver has broken a law on live siblings, so gets do not ask it. Derived in the same way.
+    pub has_broken_law: bool,
     /// A resolver that runs beside the bound one; its results are only compared.
     pub shadow: Option<Shadow>,
     /// Earlier bindings, the latest first.
@@ -191,6 +196,7 @@ impl Activation {
             epoch,
             is_paused,
             is_quarantined: false,
+            has_broken_law: false,
             shadow,
             past,
         })

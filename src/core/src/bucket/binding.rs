@@ -23,6 +23,8 @@ pub struct Binding {
     pub limits: GuestLimits,
     /// Which of these limits grow with the input.
     pub scaling: Scaling,
+    /// The bucket retains ancestors, so a three-way resolver is not left to guess without one. Derived on each node, and never stored.
+    pub needs_ancestor: bool,
 }
 
 impl Binding {
@@ -34,6 +36,7 @@ impl Binding {
             fuel: FUEL_DEFAULT,
             limits: GuestLimits::default(),
             scaling: Scaling::Off,
+            needs_ancestor: false,
         }
     }
 }
@@ -98,6 +101,7 @@ impl Binding {
             fuel: reader.number()?,
             limits: GuestLimits::default(),
             scaling: Scaling::Off,
+            needs_ancestor: false,
         })
     }
 

@@ -63,7 +63,9 @@ impl ReadPolicy {
         if let Some(resolver) = policy.resolver() {
             resolver.limits.encode(&mut writer);
         }
-        writer.byte(u8::from(properties.paused().is_some()));
+        writer.byte(u8::from(
+            properties.paused().is_some() || properties.activation.has_broken_law,
+        ));
         // Left out at its default, so that the cursors which clients hold stay valid.
         if policy.resolver().is_some() && *value_bytes_max != VALUE_BYTES_MAX {
             writer.number(*value_bytes_max as u64);

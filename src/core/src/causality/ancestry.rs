@@ -34,25 +34,31 @@ pub fn common_ancestor(siblings: &[Version]) -> Option<&Bytes> {
     Some(&ancestors.find(|ancestor| ancestor.clock == shared)?.value)
 }
 
-/// Whether two of these siblings are known to share a history, but a resolver gets no ancestor.
+/// Whether these siblings differ and are known to share a history, but a resolver would get no ancestor.
 pub fn lacks_ancestor(siblings: &[Version]) -> bool {
     let mut actors = BTreeSet::new();
-    let lineages = siblings
+    let mut lineages = siblings
         .iter()
         .filter_map(|sibling| sibling.lineage.as_deref());
-    lineages
-        .flat_map(|lineage| lineage.seen.0.keys())
-        .any(|actor| !actors.insert(actor))
+    let share_history = lineages.any(|lineage| {
+        lineage.is_untraced() || lineage.seen.0.keys().any(|actor| !actors.insert(actor))
+    });
+    share_history
         && common_ancestor(siblings).is_none()
+        && siblings
+            .iter()
+            .any(|sibling| sibling.content != siblings[0].content)
 }
 
 /// The lineage of a write with this context, with at most `depth` ancestors from the coordinator's object.
 pub fn lineage_of(context: &Context, local: &Object, depth: u8) -> Option<Arc<Lineage>> {
-    if depth == 0
-        || context.is_empty()
-        || context.omits_own_write
-        || context.clock().count() > LINEAGE_ACTORS_MAX
-    {
+    if depth == 0 {
+        return None;
+    }
+    if context.omits_own_write || context.clock().count() > LINEAGE_ACTORS_MAX {
+        return Some(Arc::new(Lineage::untraced()));
+    }
+    if context.is_empty() {
         return None;
     }
     let seen = VersionVector::of(context);
@@ -111,7 +117,11 @@ fn as_ancestor(dot: Dot, version: &Version, object: &Object) -> Option<Ancestor>
             value,
         });
     }
-    let mut clock = version.lineage.as_ref()?.seen.clone();
+    let lineage = version
+        .lineage
+        .as_ref()
+        .filter(|lineage| !lineage.is_untraced())?;
+    let mut clock = lineage.seen.clone();
     let before = clock.0.insert(dot.actor, dot.counter).unwrap_or(0);
     (before == dot.counter - 1).then_some(Ancestor { clock, value })
 }
@@ -183,6 +193,19 @@ mod tests {
             }
             world.put(0, &stale, 2);
             assert_eq!(common_ancestor(&world.siblings(0)).map(history), expected);
+            assert_eq!(lacks_ancestor(&world.siblings(0)), expected.is_none());
+        }
+    }
+
+    #[test]
+    fn only_values_with_a_history_lack_an_ancestor() {
+        for omits_own_write in [false, true] {
+            let mut world = World::new();
+            let mut unread = world.read(0);
+            world.put(0, &unread, 2);
+            unread.0.omits_own_write = omits_own_write;
+            world.put(0, &unread, 2);
+            assert_eq!(lacks_ancestor(&world.siblings(0)), omits_own_write);
         }
     }
 

@@ -32,6 +32,18 @@ pub(super) struct Ancestor {
 pub(super) struct VersionVector(pub(super) BTreeMap<Actor, u64>);
 
 impl Lineage {
+    /// For a value that was made from an earlier one, which its writer's context does not identify.
+    pub(super) fn untraced() -> Self {
+        Self {
+            seen: VersionVector::default(),
+            ancestors: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_untraced(&self) -> bool {
+        self.seen.0.is_empty() && self.ancestors.is_empty()
+    }
+
     /// Bytes in memory, roughly; no fewer than when it is encoded.
     pub fn size_bytes(&self) -> usize {
         let ancestors = self

@@ -6,6 +6,7 @@
 
 use super::guest_deadline::out_of_time;
 use super::request::Resolved;
+use crate::bucket::activation::BROKEN_LAW;
 use crate::bucket::{Binding, Policy, Properties};
 use crate::causality::document;
 use crate::causality::object::Object;
@@ -59,6 +60,10 @@ impl<'a> PolicyStep<'a> {
     fn among(siblings: Vec<Version>, properties: &'a Properties, wall_ms: u64) -> Self {
         let show = |versions, resolved| Self::Show(ShownValues { versions, resolved });
         if let Some(reason) = properties.paused() {
+            return show(siblings, Resolved::Siblings { reason });
+        }
+        if properties.activation.has_broken_law {
+            let reason = BROKEN_LAW.to_owned();
             return show(siblings, Resolved::Siblings { reason });
         }
         match &properties.policy {

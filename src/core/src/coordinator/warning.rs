@@ -21,13 +21,13 @@ pub enum Warning {
     Unjudged { reason: String },
     /// The write went on although no whole replica had shown it the key.
     Unconfirmed,
-    /// A number was offered to a key that had a string, or the reverse.
+    /// A number was offered to a key that had a string, or the reverse. Only a coordinator of 0.5.0 accepts that.
     MixedOffer { is_string: bool },
     /// A save has changed something at these paths that another has removed.
     Voided { paths: String },
     /// A save has done something that its writer may not expect.
     Caution { message: String },
-    /// The merged values share a history, but the resolver got no ancestor.
+    /// The merged values share a history, but the resolver got no ancestor. Only a coordinator of 0.5.0 merges them.
     NoAncestor,
 }
 

@@ -131,6 +131,7 @@ impl Snapshot {
         bucket.validator_sight = self.catalog.validator_sight(bucket);
         if let Policy::Resolver(resolver) = &mut bucket.policy {
             bucket.has_built_in_resolver = self.catalog.is_shipped(resolver.digest);
+            resolver.needs_ancestor = bucket.ancestors > 0 && bucket.data_type.is_none();
             self.scale(resolver);
         }
         if let Some(validator) = &mut bucket.validator {

@@ -79,7 +79,7 @@ impl Incident {
                 "The resolver is quarantined: gets and puts keep siblings. Repair the faulty node, then run `rejoin plugin release {plugin}`"
             ),
             _ => format!(
-                "Its grade fell to {}: puts keep siblings, gets still show the merge. To undo its merges, run `rejoin plugin activate {bucket} FIXED_PLUGIN`, then `rejoin plugin unmerge {bucket} --from {plugin}`",
+                "Its grade fell to {}: gets and puts keep siblings. To undo its merges, run `rejoin plugin activate {bucket} FIXED_PLUGIN`, then `rejoin plugin unmerge {bucket} --from {plugin}`",
                 self.grade.number()
             ),
         };

@@ -8,6 +8,7 @@ use super::siblings::Siblings;
 use super::update::Update;
 use crate::bucket::allowance::input_bytes;
 use crate::bucket::{Allowance, Binding, GuestLimits, Scaling, check_binding};
+use crate::causality::ancestry::lacks_ancestor;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
@@ -23,9 +24,6 @@ use std::sync::Arc;
 const OPERATIONS_FOLLOW: u8 = b'p';
 /// Stands in the same place if the siblings are the variants of a document.
 const ARE_VARIANTS: u8 = b'e';
-
-/// The code of an answer to `Ask::Fit` for a value that merges, but perhaps not as its writer expects.
-pub const DOUBTFUL_FIT: &str = "doubtful";
 
 /// One question to one guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,6 +88,12 @@ impl Question {
     /// Whether it is about the conflicting fields of one document, in a bucket that merges edits.
     pub fn has_variants(&self) -> bool {
         matches!(&self.ask, Ask::Resolve(siblings) if siblings.are_variants)
+    }
+
+    /// Whether a three-way resolver would have to guess which side has changed what, although its bucket retains ancestors.
+    pub fn has_lost_ancestor(&self) -> bool {
+        self.binding.needs_ancestor
+            && matches!(&self.ask, Ask::Resolve(siblings) if lacks_ancestor(siblings))
     }
 
     /// What the call may use.

@@ -12,6 +12,9 @@ use crate::limits::{CLOCK_SKEW_MS_MAX, RESOLVED_SLACK_BYTES};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
+/// Why the siblings stay if a resolver answers with a JSON `null` that none of them is. Its author usually means "no result".
+pub const NULL_RESULT: &str = "the resolver returned null, which would discard all the values";
+
 /// What a reader is shown, or a merge on put stores, for a list of siblings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
@@ -68,6 +71,11 @@ pub fn believe(
             let limit = output_bytes_max(siblings, value_bytes_max);
             if bytes.len() > limit {
                 return bad(format!("{} bytes, the limit here is {limit}", bytes.len()));
+            }
+            let is_null = |value: &Bytes| value.trim_ascii() == b"null";
+            if is_null(&bytes) && !siblings.iter().filter_map(Version::bytes).any(is_null) {
+                let reason = NULL_RESULT.to_owned();
+                return Verdict::Siblings { reason };
             }
             merged(Content::Value(bytes), binding, siblings)
         }
@@ -220,6 +228,25 @@ mod tests {
         assert!(too_large.contains("split its data"), "{too_large}");
         let out_of_range = reason(Resolution::Pick(2));
         assert!(!out_of_range.contains("split its data"), "{out_of_range}");
+    }
+
+    #[test]
+    fn null_replaces_no_documents() {
+        let binding = Binding::new(crate::names::Digest([0; 32]));
+        let is_merged = |values: [&'static str; 2]| {
+            let resolution = Resolution::Merged(Bytes::from_static(b"null"));
+            let answer = Answer::Resolved {
+                resolution,
+                fuel: 1,
+            };
+            let siblings = values.map(|value| Version::value(value, 7));
+            matches!(
+                believe(answer, &binding, &siblings, 100),
+                Verdict::One { .. }
+            )
+        };
+        assert!(!is_merged(["[1]", "[2]"]));
+        assert!(is_merged(["null", "[2]"]));
     }
 
     #[test]

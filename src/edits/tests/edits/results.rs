@@ -491,3 +491,41 @@ fn documents_that_cannot_be_merged_are_refused() {
         );
     }
 }
+
+#[test]
+fn blank_id_is_refused_but_a_stored_one_can_stay_or_be_repaired() {
+    const STORED: &str = r#"{"items":[{"id":null,"n":1}]}"#;
+    let mut replica = Replica::new(1, r#""auto""#);
+    replica.update(STORED);
+    replica.layout = Layout::parse(LAYOUT.as_bytes()).unwrap();
+    for to in [
+        r#"{"items":[{"id":null,"n":2}]}"#,
+        r#"{"items":[{"id":""}]}"#,
+    ] {
+        let save = Save {
+            dot: SaveDot {
+                actor: replica.actor,
+                counter: 2,
+            },
+            at_ms: 0,
+            seen: &replica.read().seen,
+            has_rule_changed: false,
+        };
+        let edit = DocumentEdit {
+            from: &[json(STORED)],
+            to: Some(&json(to)),
+        };
+        let refusal = replica.load().save(save, edit, &replica.layout);
+        assert!(
+            matches!(refusal, Err(DocumentError::BlankId { .. })),
+            "{to}"
+        );
+    }
+    for to in [
+        r#"{"items":[{"id":null,"n":1},{"id":2}]}"#,
+        r#"{"items":[{"id":1,"n":1},{"id":2}]}"#,
+    ] {
+        replica.update(to);
+        assert_eq!(replica.read().documents, [to]);
+    }
+}

@@ -7,14 +7,13 @@
 mod rule;
 mod scalar;
 mod shape;
-mod times;
 mod timestamp;
 
+use rejoin_edits::DocumentError;
 use rejoin_json::Json;
 use rule::FitRule;
 use serde::Deserialize;
 use shape::FitShape;
-use times::ComparedTimes;
 
 /// From a script's extra `script-fit`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -23,7 +22,9 @@ pub struct FitTest {
     shape: FitShape,
     /// If `merge` is a rule of the module "rejoin". Any other `merge` is not called for one value.
     rule: Option<FitRule>,
-    times: Vec<ComparedTimes>,
+    /// Scripts that 0.5.0 has packed have this field.
+    #[serde(default, rename = "times")]
+    _times: serde_json::Value,
     /// The members of all objects that the script uses, and that no value may name.
     clashes: Vec<String>,
 }
@@ -38,10 +39,17 @@ impl FitTest {
         Json::parse(value).is_ok_and(|value| {
             self.shape.admits(&value)
                 && self.rule.as_ref().is_none_or(|rule| rule.takes(&value))
-                && self.times.iter().all(|times| times.are_sound(&value))
                 && value.rounded_number().is_none()
                 && !self.may_clash(&value)
         })
+    }
+
+    /// Fails for an item under `byId` whose id is null or empty.
+    pub fn check_ids(&self, value: &[u8]) -> Result<(), DocumentError> {
+        match (&self.rule, Json::parse(value)) {
+            (Some(rule), Ok(value)) => rule.check_ids(&value),
+            _ => Ok(()),
+        }
     }
 
     fn may_clash(&self, value: &Json) -> bool {

@@ -1,7 +1,8 @@
 //! Whether a rule of `plugins/script/rules/rules.js` merges a value with itself.
 
 use super::scalar::{ScriptScalar, digits, part};
-use super::timestamp::{IsoTime, ticks_per_second};
+use super::timestamp::{is_iso_time, ticks_per_second};
+use rejoin_edits::{DocumentError, is_blank_id};
 use rejoin_json::Json;
 use serde::Deserialize;
 use serde_json::Value;
@@ -53,11 +54,35 @@ impl FitRule {
             (Self::ById { field, inner }, Json::Array(items)) => {
                 let mut ids = BTreeSet::new();
                 items.iter().all(|item| {
-                    let id = part(item, field).filter(|id| !matches!(id, Json::Scalar("null")));
-                    id.is_some_and(|id| ids.insert(id.canonical())) && inner.takes(item)
+                    let id = part(item, field).map(Json::canonical);
+                    id.is_some_and(|id| !is_blank_id(&id) && ids.insert(id)) && inner.takes(item)
                 })
             }
             _ => false,
+        }
+    }
+
+    /// Fails for an item under `byId` whose id is null or empty.
+    pub fn check_ids(&self, value: &Json) -> Result<(), DocumentError> {
+        match (self, value) {
+            (Self::Record { fields, inner }, Json::Object(given)) => {
+                given.iter().try_for_each(|(name, field)| {
+                    let rule = fields.get(&**name).unwrap_or(inner);
+                    rule.check_ids(field).map_err(|error| error.within(name))
+                })
+            }
+            (Self::ById { field, inner }, Json::Array(items)) => {
+                items.iter().try_for_each(|item| {
+                    if part(item, field).is_some_and(|id| is_blank_id(&id.canonical())) {
+                        return Err(DocumentError::BlankId {
+                            path: String::new(),
+                            id: field.clone(),
+                        });
+                    }
+                    inner.check_ids(item).map_err(|error| error.within("*"))
+                })
+            }
+            _ => Ok(()),
         }
     }
 }
@@ -67,7 +92,7 @@ fn is_time(scalar: &ScriptScalar) -> bool {
         ScriptScalar::Number(time) | ScriptScalar::BigInt(time) => {
             ticks_per_second(*time).is_some()
         }
-        ScriptScalar::Text(text) => digits(text).is_some() || IsoTime::parse(text).is_some(),
+        ScriptScalar::Text(text) => digits(text).is_some() || is_iso_time(text),
         ScriptScalar::Null | ScriptScalar::Boolean(_) => false,
     }
 }

@@ -1,7 +1,7 @@
 //! The test of `plugins/script/runtime/shape.js`, which says what each property allows.
 
 use super::scalar::{ScriptScalar, part};
-use super::timestamp::IsoTime;
+use super::timestamp::is_iso_time;
 use rejoin_json::Json;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,9 +55,7 @@ impl FitShape {
             ScriptScalar::Number(number) => self.number || (self.integer && number.fract() == 0.0),
             ScriptScalar::BigInt(_) => self.bigint,
             ScriptScalar::Text(text) => {
-                self.string
-                    || self.words.contains(&**text)
-                    || (self.date && IsoTime::parse(text).is_some())
+                self.string || self.words.contains(&**text) || (self.date && is_iso_time(text))
             }
         }
     }

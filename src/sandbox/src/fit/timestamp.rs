@@ -9,43 +9,10 @@ const OFFSET_HOURS_MAX: u32 = 14;
 /// As seconds this is in the year 5138, and as milliseconds in 1973.
 const SECONDS_MAX: f64 = 1e11;
 
-/// A day of the calendar, alone or with a time of day to the second.
-pub struct IsoTime<'a> {
-    /// All that precedes the zone.
-    pub local: &'a [u8],
-    pub fraction_digits: usize,
-    /// Empty, `Z`, or an offset such as `+01:00`.
-    pub zone: &'a [u8],
-}
-
-impl<'a> IsoTime<'a> {
-    pub fn parse(text: &'a str) -> Option<Self> {
-        let text = text.as_bytes();
-        let mut zone = after(DAY, text).filter(|_| is_day(text))?;
-        let mut fraction_digits = 0;
-        if !zone.is_empty() {
-            let clock = zone;
-            zone = after(CLOCK, clock)?;
-            if number(&clock[1..3]) > 23 || number(&clock[4..6]) > 59 || number(&clock[7..9]) > 59 {
-                return None;
-            }
-            if let [b'.', rest @ ..] = zone {
-                fraction_digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-                let is_usual = (1..=FRACTION_DIGITS_MAX).contains(&fraction_digits);
-                zone = is_usual.then(|| &rest[fraction_digits..])?;
-            }
-        }
-        is_zone(zone).then(|| Self {
-            local: &text[..text.len() - zone.len()],
-            fraction_digits,
-            zone,
-        })
-    }
-}
-
-/// False only for text that no rule reads as a timestamp.
-pub fn may_be_timestamp(text: &str) -> bool {
-    after(DAY, text.as_bytes()).is_some() || (text.contains(':') && text.contains(' '))
+/// Whether it is a day of the calendar, alone or with a time of day to the second.
+pub fn is_iso_time(text: &str) -> bool {
+    let text = text.as_bytes();
+    after(DAY, text).is_some_and(|clock| is_day(text) && (clock.is_empty() || is_clock(clock)))
 }
 
 /// The unit of a Unix time, from seconds to nanoseconds, as its size shows it.
@@ -63,6 +30,23 @@ fn after<'a>(pattern: &[u8], text: &'a [u8]) -> Option<&'a [u8]> {
         _ => wanted == byte,
     };
     pattern.iter().zip(start).all(is_alike).then_some(rest)
+}
+
+fn is_clock(clock: &[u8]) -> bool {
+    let Some(rest) = after(CLOCK, clock) else {
+        return false;
+    };
+    if number(&clock[1..3]) > 23 || number(&clock[4..6]) > 59 || number(&clock[7..9]) > 59 {
+        return false;
+    }
+    let [b'.', fraction @ ..] = rest else {
+        return is_zone(rest);
+    };
+    let digits = fraction
+        .iter()
+        .take_while(|byte| byte.is_ascii_digit())
+        .count();
+    (1..=FRACTION_DIGITS_MAX).contains(&digits) && is_zone(&fraction[digits..])
 }
 
 fn is_day(day: &[u8]) -> bool {

@@ -9,7 +9,7 @@ use super::{Caller, exactness};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
-use rejoin_core::reconcile::question::{Ask, DOUBTFUL_FIT, Question};
+use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 
 impl Caller<'_> {
@@ -54,14 +54,6 @@ impl Caller<'_> {
                     code: "unfit".to_owned(),
                     message,
                 },
-                Resolution::Merged(ref text)
-                    if let Some(doubt) = text.strip_prefix(b"warning: ") =>
-                {
-                    Judgement::Refused {
-                        code: DOUBTFUL_FIT.to_owned(),
-                        message: String::from_utf8_lossy(doubt).into_owned(),
-                    }
-                }
                 _ => Judgement::Accepted,
             };
             report.answer = Answer::Judged { judgement, fuel };

@@ -114,6 +114,8 @@ pub struct Description {
     pub script_sizes: Option<Vec<usize>>,
     /// From a script's extra `script-upgrade`: whether values pass through its `upgrade`. A stored script may lack it.
     pub script_upgrades: Option<bool>,
+    /// From a script's extra `script-engine`: the generation of its runtime and rules. 0 if it lacks that.
+    pub script_engine: u32,
     /// From a script's extra `script-fit`. A stored script may lack it, and one with `upgrade` always does.
     pub script_fit: Option<FitTest>,
     /// From a script's extras `fixture`: its cases, each as the JSON of a fixture.
@@ -194,6 +196,9 @@ impl From<DescriptionTaken> for Description {
             script_rule: script_texts("script-rule").next().map(|rule| shown(&rule)),
             script_sizes: script_texts("script-sizes")
                 .find_map(|sizes| serde_json::from_str(&sizes).ok()),
+            script_engine: script_texts("script-engine")
+                .find_map(|text| text.parse().ok())
+                .unwrap_or(0),
             script_upgrades: script_texts("script-upgrade")
                 .next()
                 .map(|text| text == "yes"),

@@ -17,7 +17,7 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
-use rejoin_core::reconcile::verdict::{Verdict, believe};
+use rejoin_core::reconcile::verdict::{NULL_RESULT, Verdict, believe};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Whoever runs plugins.
@@ -300,7 +300,7 @@ impl<'a> Examiner<'a> {
                 merged_by: None,
                 ..version
             }),
-            Verdict::Siblings { .. } if keeps => TrialOutcome::Kept,
+            Verdict::Siblings { reason } if keeps || reason == NULL_RESULT => TrialOutcome::Kept,
             Verdict::Siblings { reason } => TrialOutcome::Failed(reason),
         };
         Ok(TrialOutcome::Priced(Box::new(outcome), fuel))
@@ -484,6 +484,7 @@ impl<'a> Examiner<'a> {
             params: frame.params.clone(),
             fuel: self.candidate.fuel,
             limits: patient(),
+            needs_ancestor: false,
             // Declared memory applies only where memory may grow.
             scaling: if self.traits.declares_memory {
                 Scaling::Memory

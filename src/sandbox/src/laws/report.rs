@@ -10,6 +10,7 @@ use super::law::Law;
 use super::operations::report::{OperationReport, TypeGrade};
 use super::outcome::{TrialOutcome, shown, shown_json};
 use super::script_story::{PLAIN_KEY, ScriptStory};
+use crate::guest::Laws;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
@@ -135,6 +136,18 @@ impl LawReport {
     /// The failure that decided the grade.
     pub fn decisive(&self) -> Option<&Counterexample> {
         self.failures.iter().min_by_key(|failure| failure.cap())
+    }
+
+    /// A counterexample to one of the laws that the resolver claims, or to a consequence of them.
+    pub fn disproof(&self, claimed: Laws) -> Option<&Counterexample> {
+        self.failures.iter().find(|failure| match failure.law {
+            Law::Commutative => claimed.commutative,
+            Law::Idempotent => claimed.idempotent,
+            Law::Associative => claimed.associative,
+            Law::Absorbing => claimed.associative && claimed.idempotent,
+            Law::Convergent => claimed.commutative && claimed.associative && claimed.idempotent,
+            _ => false,
+        })
     }
 
     /// Why the grade is not the highest, in one sentence; none if it is.

@@ -25,6 +25,8 @@ pub use snapshot::{is_current, source_of};
 
 /// The version of a script's first push, and of one that is only tested.
 pub const FIRST_VERSION: &str = "1.0.0";
+/// The first generation of the engine without a known wrong result. `analysis/analysis.js` has the current one.
+pub(crate) const SOUND_ENGINE_MIN: u32 = 1;
 /// Larger programs want packages and a bundler.
 const SOURCE_BYTES_MAX: usize = 128 * 1024;
 /// The file's name stands in error messages.

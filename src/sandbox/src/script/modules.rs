@@ -37,7 +37,6 @@ pub(super) static RUNTIME: &[RuntimeModule] = modules![
     "runtime/write.js",
     "runtime/absent.js",
     "runtime/comparable.js",
-    "runtime/times.js",
     "runtime/script.js",
 ];
 pub(super) static PLUGIN: &[RuntimeModule] = modules![

@@ -60,9 +60,18 @@ pub trait Answering: Send + Sync {
     fn answer_inline(&self, _question: &Question) -> Option<CallReport> {
         None
     }
+
+    /// Whether a resolver's merges depend on the ancestor.
+    fn takes_ancestor(&self, _resolver: Digest) -> bool {
+        false
+    }
 }
 
 impl Answering for Library {
+    fn takes_ancestor(&self, resolver: Digest) -> bool {
+        Library::takes_ancestor(self, resolver)
+    }
+
     /// Runs the guest on the thread that asks.
     fn answer<'a>(
         &'a self,
@@ -166,6 +175,11 @@ impl Workers {
             drop(supervisor.service(format!("guest-{number}"), work));
         }
         workers
+    }
+
+    /// Whether a resolver's merges depend on the ancestor.
+    pub fn takes_ancestor(&self, resolver: Digest) -> bool {
+        self.shared.answering.takes_ancestor(resolver)
     }
 
     fn of(answering: Arc<dyn Answering>, threads: usize, waiting_max: usize) -> Self {

@@ -4,7 +4,7 @@ import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
 import { visible } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { confirm } from "../views/actions.js";
-import { policyText, resolvers } from "../views/bindings.js";
+import { overrideField, policyText, resolvers } from "../views/bindings.js";
 import { LATENCY, REQUESTS, metricGaps } from "../views/chart.js";
 import { h } from "../views/dom.js";
 import { compact, count, latency, size } from "../views/format.js";
@@ -90,13 +90,25 @@ function create() {
       ),
       field("Type", select({ name: "type" }, types), "Typed values change by operations and merge automatically."),
       field("Resolver", select({ name: "plugin" }, choices), "For plain values: merges concurrent writes."),
+      field(
+        "Merge edits",
+        select({ name: "edits" }, [
+          ["", "Not chosen"],
+          ["true", "Yes: JSON documents, whose removals hold"],
+          ["false", "No: whole values"],
+        ]),
+        "A rule that merges the parts of a value needs this choice. It cannot be changed later.",
+      ),
+      overrideField(),
       h("div", { class: "thirds" }, number("n", 3), number("r", Math.min(2, n)), number("w", Math.min(2, n))),
       hint("Each key has N replicas. A get waits for R of them, and a put for W."),
     ],
     submit: "Create",
-    async run({ bucket, type, plugin, n, r, w }) {
-      const properties = { n: Number(n), r: Number(r), w: Number(w), type, resolver: plugin ? { plugin } : undefined };
-      await call("Buckets/Create", { bucket, properties }, { timeoutMs: PLUGIN_TIMEOUT_MS });
+    async run({ bucket, type, plugin, edits, override, n, r, w }) {
+      const merging = { type, resolver: plugin ? { plugin } : undefined, edits: edits ? edits === "true" : undefined };
+      const properties = { n: Number(n), r: Number(r), w: Number(w), ...merging };
+      const request = { bucket, properties, allow_unlawful: Boolean(override) };
+      await call("Buckets/Create", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
       return `Created bucket ${bucket}.`;
     },
   });

@@ -54,7 +54,7 @@ async function prepare() {
   if (!cluster.bucket(BUCKET)) {
     const { plugin } = await upload(await (await fetch(RESOLVER_FILE)).blob());
     const quorum = Math.min(2, cluster.nodes.length);
-    const properties = { resolver: { plugin: plugin.digest }, r: quorum, w: quorum };
+    const properties = { resolver: { plugin: plugin.digest }, edits: false, r: quorum, w: quorum };
     await call("Buckets/Create", { bucket: BUCKET, properties }, { timeoutMs: PLUGIN_TIMEOUT_MS });
     await cluster.refresh();
   }

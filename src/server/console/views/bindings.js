@@ -44,6 +44,16 @@ export function paramsField(help) {
   return field("Params (optional)", h("input", { name: "params", autocomplete: "off", spellcheck: "false" }), help);
 }
 
+export function overrideField() {
+  return field(
+    "If it breaks a law",
+    select({ name: "override" }, [
+      ["", "Refuse it"],
+      ["true", "Bind it, although gets may show wrong merges"],
+    ]),
+  );
+}
+
 /** `given` has the `bucket`, the `plugin` or both, and perhaps a `role`. The dialog asks for the one that is missing. */
 export function activate(given) {
   const name = given.plugin ? pluginName(given.plugin) : "a plugin";
@@ -64,11 +74,25 @@ export function activate(given) {
         ]),
         "Requires a grade 2 resolver.",
       ),
+      field(
+        "Removals",
+        select({ name: "edits" }, [
+          ["", "Refuse a first rule that can undo them"],
+          ["false", "Accept that they can be undone"],
+        ]),
+        "For a bucket that does not merge edits.",
+      ),
+      overrideField(),
     ],
     submit: "Activate",
     busy: "Comparing results…",
-    async run({ merge_on_put, ...values }) {
-      const request = { ...requestOf(given, values), merge_on_put: merge_on_put ? merge_on_put === "true" : undefined };
+    async run({ merge_on_put, edits, override, ...values }) {
+      const request = {
+        ...requestOf(given, values),
+        merge_on_put: merge_on_put ? merge_on_put === "true" : undefined,
+        edits: edits ? false : undefined,
+        allow_unlawful: Boolean(override),
+      };
       const reply = await call("Plugins/Activate", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
       return `${pluginName(reply.digest)} is active in ${request.bucket}, ${reach(reply)}.`;
     },

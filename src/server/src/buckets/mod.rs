@@ -12,6 +12,7 @@ use crate::admission::permission::Permission;
 use crate::kv::listing;
 use crate::node::lookup::{bucket_name, known_bucket};
 use crate::node::{Node, lookup, usage};
+use crate::plugins::binding::BindingChecks;
 use crate::plugins::host::PluginHost;
 use crate::plugins::merging::{LawVerdict, MergeRequest};
 use crate::plugins::params::compact_if_oversized;
@@ -52,7 +53,12 @@ impl Buckets for BucketsService {
             Some(false) if is_withheld => MergeRequest::Off(MergeOff::Withheld),
             given => given.into(),
         };
-        let (properties, warnings) = self.checked(&name, asked, merging, is_restored).await?;
+        let checks = self
+            .host
+            .checks()
+            .restoring(is_restored)
+            .allowing_unlawful(request.allow_unlawful);
+        let (properties, warnings) = self.checked(&name, asked, merging, checks).await?;
         let created = self.node.membership.create_bucket(&name, properties);
         let (properties, nodes_reached) = created.await?;
         let nodes_reached = nodes_reached as u32;
@@ -74,7 +80,7 @@ impl Buckets for BucketsService {
         let mut given = request.properties.unwrap_or_default();
         compact_params(&mut given);
         let paths = request.update_mask.unwrap_or_default().paths;
-        let checks = self.host.checks();
+        let checks = self.host.checks().allowing_unlawful(request.allow_unlawful);
         for (role, binding) in [
             ("resolver", &mut given.resolver),
             ("validator", &mut given.validator),
@@ -104,6 +110,12 @@ impl Buckets for BucketsService {
         }
         warnings.extend(self.check_change(&before, &wanted).await?);
         checks.adopt_layout(Some(&before), &mut wanted).await?;
+        let edits = given
+            .edits
+            .filter(|_| paths.iter().any(|path| path == "edits"));
+        checks
+            .check_edits_choice(Some(&before), &wanted, edits)
+            .await?;
         checks.check_same_type(&name, &before, &wanted).await?;
         let laws = if touches_merging {
             let merging = if update.inherits_merging {
@@ -154,6 +166,7 @@ impl Buckets for BucketsService {
             bucket: Some(proto::Bucket {
                 usage: Some(estimate.of_bucket(&properties.stored_name(&name))),
                 upgrades: upgrades::available(&properties),
+                needs_edits_choice: self.host.checks().needs_edits_choice(&properties),
                 ..encode_bucket_at(&self.node.snapshot(), &name, &properties)
             }),
         }))
@@ -174,6 +187,7 @@ impl Buckets for BucketsService {
         let buckets = buckets.map(|(name, properties)| proto::Bucket {
             usage: Some(estimate.of_bucket(&properties.stored_name(name))),
             upgrades: upgrades::available(properties),
+            needs_edits_choice: self.host.checks().needs_edits_choice(properties),
             ..encode_bucket_at(&snapshot, name, properties)
         });
         Ok(Response::new(proto::ListBucketsResponse {
@@ -233,10 +247,9 @@ impl BucketsService {
         name: &BucketName,
         mut asked: proto::Properties,
         merging: MergeRequest,
-        is_restored: bool,
+        checks: BindingChecks<'_>,
     ) -> Result<(Properties, Vec<String>), Status> {
         compact_params(&mut asked);
-        let checks = self.host.checks().restoring(is_restored);
         // A restore names the type's plugin, and turns merging off if today's check faults it. The bucket then serves reads and
         // refuses operations (invariant 10).
         let names_plugin = asked
@@ -258,6 +271,9 @@ impl BucketsService {
         grant_new(&self.node.membership.catalog(), &asked, &mut properties);
         warnings.extend(checks.check(&properties).await?);
         checks.adopt_layout(None, &mut properties).await?;
+        checks
+            .check_edits_choice(None, &properties, asked.edits)
+            .await?;
         let laws = if is_restored_unchecked && properties.data_type.is_some() {
             LawVerdict::NotChecked
         } else {

@@ -117,3 +117,7 @@ pub fn audit_one_in() -> u64 {
 pub fn slow_request() -> Duration {
     Duration::from_secs(1)
 }
+
+pub fn upgrade_plugins() -> bool {
+    true
+}

@@ -179,6 +179,9 @@ pub struct Config {
     /// One merge in this many is made again on another node; 0: none.
     #[serde(default = "defaults::audit_one_in")]
     pub audit_one_in: u64,
+    /// Replace the versions of bound plugins that are known to give wrong results.
+    #[serde(default = "defaults::upgrade_plugins")]
+    pub upgrade_plugins: bool,
     /// How long a replica may be silent before a fallback is used.
     #[serde(default = "defaults::fallback_after", with = "duration")]
     pub fallback_after: Duration,
@@ -279,6 +282,7 @@ impl Config {
             scrub_rate: defaults::scrub_rate(),
             suspect: defaults::suspect(),
             audit_one_in: defaults::audit_one_in(),
+            upgrade_plugins: defaults::upgrade_plugins(),
             probe: defaults::probe(),
             fallback_after: defaults::fallback_after(),
             hedge_after: Duration::ZERO,

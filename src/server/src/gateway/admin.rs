@@ -82,7 +82,11 @@ pub async fn create_bucket(
     let request = async move {
         let text = body.whole(PROPERTIES_BYTES_MAX).await?;
         let properties = Some(properties(&text)?);
-        Ok(proto::CreateBucketRequest { bucket, properties })
+        Ok(proto::CreateBucketRequest {
+            bucket,
+            properties,
+            allow_unlawful: false,
+        })
     };
     let created = call.unary::<proto::CreateBucketResponse>("Buckets/Create", request);
     let created = respond("CreateBucketResponse", created.await?)?;

@@ -21,7 +21,6 @@ pub(crate) mod write_token;
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
-use crate::plugins::ancestors;
 use crate::plugins::host::PluginHost;
 use crate::status;
 use crate::telemetry::Instruments;
@@ -29,7 +28,6 @@ use crate::telemetry::metrics::label::{Operation, RequestOutcome};
 use changes::FeedService;
 use merge_review::MergeReview;
 use rejoin_core::causality::object::Object;
-use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::BATCHES_MAX;
 use rejoin_core::names::BucketName;
 use rejoin_security::roles::Role;
@@ -123,13 +121,7 @@ impl KvService {
             ))
             .await?;
         }
-        let mut warnings = Vec::new();
-        if ancestors::is_missed_by_get(&self.host, &reply) {
-            ancestors::count_miss(&self.host);
-            warnings.push(Warning::NoAncestor.to_string());
-        }
         Ok(proto::GetResponse {
-            warnings,
             is_view: viewer.is_some(),
             is_query_answer,
             ring_hash: self.node.ring_hash(),

@@ -7,7 +7,6 @@ use super::write::name_caller;
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::lookup;
-use crate::plugins::ancestors;
 use crate::plugins::host::PluginHost;
 use crate::status;
 use rejoin_core::causality::object::Object;
@@ -45,6 +44,9 @@ pub async fn try_write(
     snapshot.apply_plugin_facts(&mut properties);
     properties.previous_release = snapshot.previous_release();
     let fit = FitCheck::new(host, &request);
+    if let Some(fit) = &fit {
+        fit.check_ids(host)?;
+    }
     let found = lookup::get_within(
         node,
         &request.key,
@@ -67,7 +69,6 @@ pub async fn try_write(
     let mut reply = run(host, start(properties.clone()), deadline)
         .await
         .map_err(status::of_put)?;
-    ancestors::confirm_warning(host, &reply.resolved, &mut reply.warnings);
     let mut warnings = wire::encode_warnings(&reply.warnings, &reply.resolved);
     if let Some(fit) = fit {
         warnings.extend(fit.warning(host, &reply.resolved, deadline).await);

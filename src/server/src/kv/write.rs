@@ -8,7 +8,7 @@ use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
-use crate::plugins::{ancestors, guarding, upgrades};
+use crate::plugins::{guarding, upgrades};
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::Ack;
@@ -33,10 +33,10 @@ pub async fn put(
     scope_request_id(node, &mut request, permission.caller_name())?;
     let key = request.key.clone();
     let fit = FitCheck::new(host, &request);
-    let mut reply = store(node, request, deadline, permission).await?;
-    if ancestors::confirm_warning(host, &reply.resolved, &mut reply.warnings) {
-        ancestors::count_miss(host);
+    if let Some(fit) = &fit {
+        fit.check_ids(host)?;
     }
+    let mut reply = store(node, request, deadline, permission).await?;
     let misfit = match fit {
         Some(fit) => fit.warning(host, &reply.resolved, deadline).await,
         None => None,

@@ -420,6 +420,23 @@ impl MembershipHandle {
         self.set_plugin(digest, facts).await
     }
 
+    /// The same for a version that the cluster has made of an earlier one, whose author it gets.
+    pub async fn add_successor(
+        &self,
+        digest: Digest,
+        facts: PluginFacts,
+        earlier: Digest,
+    ) -> Result<usize, MembershipError> {
+        let catalog = self.catalog();
+        if let Some(author) = catalog.fact(&Subject::Author(earlier))
+            && catalog.plugins().count() < PLUGINS_MAX
+        {
+            self.edit(Subject::Author(digest), author.clone(), Expected::Anything)
+                .await?;
+        }
+        self.set_plugin(digest, facts).await
+    }
+
     /// Replaces what is known of a plugin, and tells all nodes. Returns how many know it now.
     pub async fn set_plugin(
         &self,

@@ -18,6 +18,7 @@ use crate::membership::rpc::Observer;
 use crate::node::lookup::properties_of;
 use crate::node::{Node, usage};
 use crate::plugins::host::PluginHost;
+use crate::plugins::upgrades;
 use crate::runtime::inbox::Input;
 use crate::status;
 use rejoin_core::bucket::zones::zone_sizes;
@@ -82,8 +83,15 @@ impl Cluster for ClusterService {
         let mut warnings = Vec::new();
         for (name, bucket) in snapshot.catalog.buckets() {
             if permission.shows(name.as_str()) {
-                let skipped = self.host.checks().skipped_checks(name, bucket);
-                warnings.extend(skipped.iter().map(|text| format!("bucket {name}: {text}")));
+                let mut found = self.host.checks().skipped_checks(name, bucket);
+                let library = self.host.plugins.library();
+                found.extend(upgrades::faults_of(
+                    library,
+                    &snapshot.catalog,
+                    name,
+                    bucket,
+                ));
+                warnings.extend(found.iter().map(|text| format!("bucket {name}: {text}")));
             }
         }
         let peers = links.into_iter().map(|(id, link)| proto::Peer {

@@ -8,7 +8,6 @@ use super::explain_fields;
 use crate::node::Node;
 use crate::node::lookup::properties_of;
 use crate::peers::client::client;
-use crate::plugins::ancestors;
 use crate::plugins::host::PluginHost;
 use crate::status;
 use futures_util::future::join_all;
@@ -60,18 +59,12 @@ pub async fn explain(
         replicas_by_role.flat_map(|(role, nodes)| nodes.iter().map(move |id| (role, id)));
     let views = join_all(replicas_by_role.map(|(role, id)| view(host, role, id, &key))).await;
     let (replicas, without_ancestor): (Vec<_>, Vec<_>) = views.into_iter().unzip();
-    let mut without_ancestor = BTreeSet::from_iter(without_ancestor.into_iter().flatten());
+    let without_ancestor = BTreeSet::from_iter(without_ancestor.into_iter().flatten());
     let request = GetRequest {
         key: key.clone(),
         options: ReadOptions::default(),
     };
     let found = node.shards.get(request, timeout_ms).await;
-    if found
-        .as_ref()
-        .is_ok_and(|found| ancestors::is_missed_by_get(host, found))
-    {
-        without_ancestor.insert("the answer".to_owned());
-    }
     let merges = Vec::from_iter(without_ancestor).join(", ");
     let (conflicts, removed, variants) = match (&found, &properties.edits) {
         (Ok(found), Some(layout)) => (
@@ -146,7 +139,7 @@ async fn view(
         .iter()
         .filter(|merge| {
             merge.merged_by.is_some_and(|resolver| {
-                lacks_ancestor(&merge.shown()) && ancestors::takes_ancestor(host, resolver)
+                lacks_ancestor(&merge.shown()) && host.plugins.library().takes_ancestor(resolver)
             })
         })
         .map(|merge| merge.dot.to_string())

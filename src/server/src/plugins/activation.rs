@@ -31,7 +31,14 @@ pub async fn activate(
     let node = &host.node;
     let (name, before) = known_bucket(node, &request.bucket)?;
     let digest = find(host, &request.plugin).await?;
-    let checks = host.checks();
+    if request
+        .edits
+        .is_some_and(|edits| edits != before.edits.is_some())
+    {
+        let error = "`edits` is fixed when a bucket is created; create another bucket, and copy the keys with `rejoin export` and `rejoin import`";
+        return Err(status::invalid(Reason::BadProperties, error));
+    }
+    let checks = host.checks().allowing_unlawful(request.allow_unlawful);
     if request.role == i32::from(proto::PluginRole::Unspecified) && checks.validates(digest) {
         request.set_role(role_of_validator(node, digest, &before));
     }
@@ -58,6 +65,9 @@ pub async fn activate(
     }
     warnings.extend(checks.check(&wanted).await?);
     checks.adopt_layout(Some(&before), &mut wanted).await?;
+    checks
+        .check_edits_choice(Some(&before), &wanted, request.edits)
+        .await?;
     checks.check_same_type(&name, &before, &wanted).await?;
     let merging = match request.merge_on_put {
         None => checks.inherited_request(&before),

@@ -27,6 +27,7 @@ pub struct BindingChecks<'a> {
     pub(super) node: &'a Node,
     pub(super) plugins: &'a Arc<Plugins>,
     pub(super) is_restored: bool,
+    pub(super) allows_unlawful: bool,
 }
 
 impl BindingChecks<'_> {
@@ -34,6 +35,14 @@ impl BindingChecks<'_> {
     pub fn restoring(self, is_restored: bool) -> Self {
         Self {
             is_restored,
+            ..self
+        }
+    }
+
+    /// For a request that may override the law check.
+    pub fn allowing_unlawful(self, allows_unlawful: bool) -> Self {
+        Self {
+            allows_unlawful,
             ..self
         }
     }

@@ -25,6 +25,7 @@ impl PluginHost {
     pub fn checks(&self) -> BindingChecks<'_> {
         BindingChecks {
             is_restored: false,
+            allows_unlawful: false,
             node: &self.node,
             plugins: &self.plugins,
         }

@@ -1,8 +1,10 @@
 //! Decides whether a bucket merges on put, from what its operator wants and what the law check finds.
 //!
-//! Invariant: merge on put is turned on only for a binding that passes, and never against the operator's recorded choice.
+//! Invariant: merge on put is turned on only for a binding that passes, and never against the operator's recorded choice. A new binding
+//! that breaks a law which its resolver claims needs an override.
 
 use super::binding::BindingChecks;
+use super::shipped::ShippedPlugin;
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{MergeOff, Properties};
@@ -45,7 +47,10 @@ pub enum LawVerdict {
 impl BindingChecks<'_> {
     /// The request of an edit that binds a plugin, and does not mention merge on put.
     pub fn inherited_request(&self, before: &Properties) -> MergeRequest {
-        if before.policy.resolver().is_none() || before.data_type.is_some() {
+        if before.policy.resolver().is_none()
+            || before.data_type.is_some()
+            || (before.merge_on_put && self.allows_unlawful)
+        {
             MergeRequest::IfLawful
         } else if before.merge_on_put {
             MergeRequest::On
@@ -85,7 +90,13 @@ impl BindingChecks<'_> {
         if let MergeRequest::Off(cause) = request {
             properties.merge_on_put = false;
             properties.merge_off = Some(cause);
-            return Ok(LawVerdict::NotChecked); // A merge that is shown but not stored needs no laws.
+            if self.must_keep_claims(bucket, properties)
+                && self.may_break_claims(bucket, properties)
+            {
+                self.verdict(bucket, MergeRequest::Recheck, properties)
+                    .await?;
+            }
+            return Ok(LawVerdict::NotChecked);
         }
         let verdict = self.verdict(bucket, request, properties).await?;
         match &verdict {
@@ -98,6 +109,30 @@ impl BindingChecks<'_> {
         }
         properties.merge_off = (!properties.merge_on_put).then_some(MergeOff::Withheld);
         Ok(verdict)
+    }
+
+    /// Whether the request makes a new binding, and has no override.
+    fn must_keep_claims(&self, bucket: &BucketName, wanted: &Properties) -> bool {
+        let catalog = self.node.membership.catalog();
+        let bound = catalog
+            .bucket(bucket)
+            .and_then(|known| known.policy.resolver());
+        let is_bound = bound
+            .zip(wanted.policy.resolver())
+            .is_some_and(|(bound, wanted)| {
+                bound.digest == wanted.digest && bound.params == wanted.params
+            });
+        !(is_bound || self.is_restored || self.allows_unlawful)
+    }
+
+    /// False where a check could only repeat one that the resolver has passed.
+    fn may_break_claims(&self, bucket: &BucketName, wanted: &Properties) -> bool {
+        let catalog = self.node.membership.catalog();
+        wanted.policy.resolver().is_some_and(|resolver| {
+            let is_as_uploaded = resolver.params.is_empty() && catalog.bucket(bucket).is_none();
+            let has_passed = is_as_uploaded && catalog.upload_finding(resolver).is_none();
+            !has_passed && ShippedPlugin::by_any_version(resolver.digest).is_none()
+        })
     }
 
     async fn verdict(
@@ -116,6 +151,12 @@ impl BindingChecks<'_> {
         let error = match self.check_resolver(bucket, properties).await {
             Ok(None) => return Ok(LawVerdict::NotChecked),
             Ok(Some(report)) => {
+                if self.must_keep_claims(bucket, properties)
+                    && let Some(plugin) = self.loaded(report.digest)
+                    && let Some(counterexample) = report.disproof(plugin.description.laws)
+                {
+                    return Err(status::disproved(&counterexample.to_string()));
+                }
                 return Ok(match report.grade() {
                     Some(grade) if grade.allows(Action::MergeOnPut) => LawVerdict::Passed,
                     _ => LawVerdict::Failed(report.finding().unwrap_or_default()),

@@ -4,12 +4,12 @@
 //! The sandbox runs their code; this module decides when, and keeps the results.
 
 mod activation;
-pub(crate) mod ancestors;
 pub(crate) mod auditor;
 pub mod binding;
 mod binding_warnings;
 pub mod distribution;
 mod download;
+pub mod edits_choice;
 pub(crate) mod guarding;
 pub mod guests;
 pub mod host;
@@ -20,6 +20,7 @@ pub mod merging;
 pub(crate) mod monitor;
 pub mod params;
 mod readability;
+mod refusal_trial;
 mod role_params;
 pub mod service;
 pub mod shadow;
@@ -29,5 +30,6 @@ mod stored_sample;
 pub(crate) mod transfer;
 mod typing;
 pub(crate) mod unmerge;
+pub(crate) mod upgrader;
 pub(crate) mod upgrades;
 pub mod upload;

@@ -71,7 +71,7 @@ pub static SHIPPED: [ShippedPlugin; 20] = [
     shipped!("automerge-document", None, Some((1_508, 12_565, 5_735_326))),
     shipped!("cart-validator", None, None),
     shipped!("grow-only-set", None, Some((3_278, 8_451, 37_014))),
-    shipped!("json-merge", None, Some((4_322, 30_200, 165_240))),
+    shipped!("json-merge", None, Some((4_317, 35_000, 162_000))),
     shipped!("json-schema", None, None),
     shipped!("last-writer", None, Some((4_386, 510, 46_383))),
     shipped!("max", None, Some((13_426, 2_390, 7_010))),
@@ -175,6 +175,11 @@ impl ShippedPlugin {
 impl ShippedBuild {
     pub fn by_digest(digest: Digest) -> Option<Self> {
         BUILDS.iter().find(|build| build.digest == digest).copied()
+    }
+
+    /// Whether it keeps a part of a value that only one side has, and so undoes removals in a bucket without edits.
+    pub fn merges_parts(self) -> bool {
+        matches!(self.name, "shopping-cart" | "json-merge")
     }
 
     fn parse(line: &'static str) -> Option<Self> {

@@ -43,6 +43,7 @@ use crate::plugins::host::PluginHost;
 use crate::plugins::loading;
 use crate::plugins::monitor::LawMonitor;
 use crate::plugins::shadow::Shadows;
+use crate::plugins::upgrader::PluginUpgrader;
 use crate::runtime::clock::Clock;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{INBOX_MAX, Input, ShardProgress};
@@ -285,6 +286,8 @@ impl Services {
             clock: node.clock,
         };
         drop(supervisor.service("law-monitor", until_stopped(monitor.run(), stop.clone())));
+        let upgrading = PluginUpgrader::new(Arc::clone(&self.host)).run();
+        drop(supervisor.service("plugin-upgrader", until_stopped(upgrading, stop.clone())));
         let stopping = stop_long_work(Arc::clone(plugins.library()), stop.clone());
         drop(supervisor.service("stop of long work", stopping));
         let auditor = Auditor { plugins, guests };

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"rejoin.example/rejoin.git/clients/go/rejoin"
 	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
@@ -30,7 +32,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
-	properties := &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: "shopping-cart"}}
+	properties := &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: "shopping-cart"}, Edits: proto.Bool(false)}
 	if err := client.EnsureBucket(ctx, "carts", properties); err != nil {
 		return err
 	}

@@ -217,7 +217,10 @@ class Properties(_message.Message):
     `ttl_ms`. Default false.
     """
     edits: _builtins.bool
-    """The values are JSON objects, and concurrent saves merge field by field. Fixed when the bucket is created. See docs/edits.md."""
+    """The values are JSON objects, and concurrent saves merge field by field. Fixed when the bucket is created. See docs/edits.md.
+    It must be set, to true or false, if the resolver is `shopping-cart`, `json-merge`, or a script's rule `record`, `each`, `byId` or
+    `union`. An update that gives a bucket without edits its first such resolver must name it too.
+    """
     write_tokens: _builtins.bool
     """The clients send a token with each write, and repeat the write if its node is lost. Default false; an `exact` bucket has
     tokens in any case. See docs/reference/write-tokens.md.
@@ -433,8 +436,11 @@ class CreateBucketRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     PROPERTIES_FIELD_NUMBER: _builtins.int
+    ALLOW_UNLAWFUL_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     """1 to 64 lower-case letters, digits, `-`, `_` and `.`."""
+    allow_unlawful: _builtins.bool
+    """Binds a resolver although the law check has a counterexample to a law that it claims. Gets may then show wrong merges."""
     @_builtins.property
     def properties(self) -> Global___Properties: ...
     def __init__(
@@ -442,10 +448,11 @@ class CreateBucketRequest(_message.Message):
         *,
         bucket: _builtins.str = ...,
         properties: Global___Properties | None = ...,
+        allow_unlawful: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["properties", b"properties"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "properties", b"properties"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "properties", b"properties"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -493,7 +500,10 @@ class UpdateBucketRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     PROPERTIES_FIELD_NUMBER: _builtins.int
     UPDATE_MASK_FIELD_NUMBER: _builtins.int
+    ALLOW_UNLAWFUL_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
+    allow_unlawful: _builtins.bool
+    """As in CreateBucketRequest."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """The new values of the fields that the mask names."""
@@ -512,10 +522,11 @@ class UpdateBucketRequest(_message.Message):
         bucket: _builtins.str = ...,
         properties: Global___Properties | None = ...,
         update_mask: _field_mask_pb2.FieldMask | None = ...,
+        allow_unlawful: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -572,6 +583,7 @@ class Bucket(_message.Message):
     VALIDATOR_LEVEL_FIELD_NUMBER: _builtins.int
     USES_WRITE_TOKENS_FIELD_NUMBER: _builtins.int
     IS_MERGE_ON_PUT_WITHHELD_FIELD_NUMBER: _builtins.int
+    NEEDS_EDITS_CHOICE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     validator_level: _builtins.str
     """The validator's level, which decides what it is shown: `stored` or `views`. Empty without a validator."""
@@ -579,6 +591,8 @@ class Bucket(_message.Message):
     """Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`."""
     is_merge_on_put_withheld: _builtins.bool
     """Merge on put is off because of the law check or an incident, not because an operator has turned it off."""
+    needs_edits_choice: _builtins.bool
+    """The resolver is one for which `edits` must be set. Set by `Describe` and `List`."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """Every field is set."""
@@ -616,10 +630,11 @@ class Bucket(_message.Message):
         validator_level: _builtins.str = ...,
         uses_write_tokens: _builtins.bool = ...,
         is_merge_on_put_withheld: _builtins.bool = ...,
+        needs_edits_choice: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "is_merge_on_put_withheld", b"is_merge_on_put_withheld", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "is_merge_on_put_withheld", b"is_merge_on_put_withheld", "needs_edits_choice", b"needs_edits_choice", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -700,7 +715,7 @@ class ResolverIncident(_message.Message):
     EVIDENCE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     is_quarantine: _builtins.bool
-    """The resolver is not called at all. Otherwise gets still show its merges."""
+    """The resolver is not called at all. Otherwise it has broken a law: gets return siblings, unless the bucket has edits or a type."""
     grade: _builtins.int
     """The grade that is left."""
     node: _builtins.str

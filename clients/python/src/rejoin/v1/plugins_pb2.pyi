@@ -790,6 +790,8 @@ class ActivateRequest(_message.Message):
     MERGE_ON_PUT_FIELD_NUMBER: _builtins.int
     WITHOUT_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    ALLOW_UNLAWFUL_FIELD_NUMBER: _builtins.int
+    EDITS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     plugin: _builtins.str
     """`name@version`, a name for its newest version, the digest, or at least 6 digits of it that no other begins with."""
@@ -802,6 +804,10 @@ class ActivateRequest(_message.Message):
     """None: unchanged, except that a lawful binding turns it on if only the law check had turned it off."""
     dry_run: _builtins.bool
     """Stage it, and change nothing."""
+    allow_unlawful: _builtins.bool
+    """As in CreateBucketRequest."""
+    edits: _builtins.bool
+    """Must be the bucket's own setting. A bucket without edits needs it for its first resolver that could undo removals; see `Properties`."""
     @_builtins.property
     def without(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Members that need not have it: they answer siblings until they do."""
@@ -817,15 +823,21 @@ class ActivateRequest(_message.Message):
         merge_on_put: _builtins.bool | None = ...,
         without: _abc.Iterable[_builtins.str] | None = ...,
         dry_run: _builtins.bool = ...,
+        allow_unlawful: _builtins.bool = ...,
+        edits: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_merge_on_put", b"_merge_on_put", "_params", b"_params", "merge_on_put", b"merge_on_put", "params", b"params"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_edits", b"_edits", "_merge_on_put", b"_merge_on_put", "_params", b"_params", "edits", b"edits", "merge_on_put", b"merge_on_put", "params", b"params"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_merge_on_put", b"_merge_on_put", "_params", b"_params", "bucket", b"bucket", "dry_run", b"dry_run", "fuel", b"fuel", "merge_on_put", b"merge_on_put", "params", b"params", "plugin", b"plugin", "role", b"role", "without", b"without"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_edits", b"_edits", "_merge_on_put", b"_merge_on_put", "_params", b"_params", "allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "dry_run", b"dry_run", "edits", b"edits", "fuel", b"fuel", "merge_on_put", b"merge_on_put", "params", b"params", "plugin", b"plugin", "role", b"role", "without", b"without"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__edits: _TypeAlias = _typing.Literal["edits"]  # noqa: Y015
+    _WhichOneofArgType__edits: _TypeAlias = _typing.Literal["_edits", b"_edits"]  # noqa: Y015
     _WhichOneofReturnType__merge_on_put: _TypeAlias = _typing.Literal["merge_on_put"]  # noqa: Y015
     _WhichOneofArgType__merge_on_put: _TypeAlias = _typing.Literal["_merge_on_put", b"_merge_on_put"]  # noqa: Y015
     _WhichOneofReturnType__params: _TypeAlias = _typing.Literal["params"]  # noqa: Y015
     _WhichOneofArgType__params: _TypeAlias = _typing.Literal["_params", b"_params"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__edits) -> _WhichOneofReturnType__edits | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__merge_on_put) -> _WhichOneofReturnType__merge_on_put | None: ...
     @_typing.overload

@@ -14,7 +14,7 @@ const CYCLE_MS = 146_097 * 86_400_000;
 const SECONDS_MAX = 1e11;
 /** A number looks like a Unix time if it falls between the years 2001 and 2096. */
 export const RECENT_SECONDS_MIN = 1e9;
-export const RECENT_SECONDS_MAX = 4e9;
+const RECENT_SECONDS_MAX = 4e9;
 
 /**
  * @param {string} text
@@ -60,6 +60,40 @@ export function anyInstant(value) {
  * @param {number} time
  * @returns {number | undefined}
  */
-export function ticksPerSecond(time) {
+function ticksPerSecond(time) {
   return time < 0 ? undefined : [1, 1e3, 1e6, 1e9].find((ticks) => time < SECONDS_MAX * ticks);
+}
+
+/**
+ * The seconds that a number stands for, if it may be a Unix time up to 2096 in a smaller unit. Otherwise the number itself.
+ * @param {number | bigint} value
+ * @returns {number}
+ */
+export function inSeconds(value) {
+  const number = Number(value);
+  if (number < SECONDS_MAX) return number;
+  const ticks = ticksPerSecond(number) ?? 1;
+  const seconds = number / ticks;
+  // What would be an early time in microseconds is more often the year 9999 in milliseconds.
+  return seconds < RECENT_SECONDS_MAX && (ticks === 1e3 || seconds >= RECENT_SECONDS_MIN) ? seconds : number;
+}
+
+/**
+ * Whether a number looks like a Unix time, in any unit.
+ * @param {number | bigint} value
+ * @returns {boolean}
+ */
+export function isRecent(value) {
+  const seconds = inSeconds(value);
+  return seconds >= RECENT_SECONDS_MIN && seconds < RECENT_SECONDS_MAX;
+}
+
+/**
+ * A timestamp in one fixed form, whose order as text is that of time. Any other text stays as it is.
+ * @param {string} text
+ * @returns {string}
+ */
+export function sortable(text) {
+  const time = text.length >= 10 && (text[4] === "-" || text.includes(":")) && instant(text);
+  return time ? new Date(time[0]).toISOString().slice(0, -5) + time[1].toFixed(17).slice(1) : text;
 }

@@ -2,11 +2,11 @@
 
 // Merge rules that keep the laws by construction (docs/rules.md).
 //
-// Invariant: no rule discards a value that an inner rule could have refused, so whether siblings merge does not depend on
-// their order or grouping.
+// Invariant: siblings that merge have one result in every order and grouping. No rule discards a value that an inner rule could
+// have refused.
 
 import { canonical } from "../../canonical.js";
-import { anyInstant, instant, RECENT_SECONDS_MIN } from "./instant.js";
+import { anyInstant, inSeconds, instant, isRecent, RECENT_SECONDS_MIN, sortable } from "./instant.js";
 
 /**
  * What a rule gets beside the two values. An inner rule gets its own part of the ancestor.
@@ -44,8 +44,8 @@ const [UNCHANGED, REMOVED, CLEARED, CHANGED] = [0, 1, 2, 3];
 /** @type {WeakMap<Function, Definition>} */
 export const definitions = new WeakMap();
 
-/** @type {{ onCompare?: (kind: Definition["kind"], a: unknown, b: unknown) => void }} Sees what `max`, `min` and `newest` compare. */
-export const observer = {};
+/** A data type cannot keep siblings, so its rules decide even between numbers that may or may not be times. */
+export const usage = { isDataType: false };
 
 /** Why a rule keeps the siblings. */
 export class Unmergeable extends Error {
@@ -123,10 +123,10 @@ export function newest(field, /** @type {never[]} */ ...rest) {
       const first = timeOf(a, field);
       if (a === b) return a;
       const second = timeOf(b, field);
-      // A number may count seconds, milliseconds or versions.
+      // A number may be a version or a bid.
       if (first.length !== second.length) refuse(`has ${brief(field)} as a number in one sibling and as a timestamp in another`);
-      if (first.length === 1) observer.onCompare?.("newest", a[field], b[field]);
-      return (order(first[0], second[0]) || order(first[1], second[1]) || order(canonical(a), canonical(b))) < 0 ? b : a;
+      const byTime = first.length === 1 ? unixOrder(first[0] ?? 0, second[0] ?? 0, field) : order(first[0], second[0]) || order(first[1], second[1]);
+      return (byTime || order(canonical(a), canonical(b))) < 0 ? b : a;
     },
   });
 }
@@ -204,6 +204,7 @@ export function definitionOf(given, what) {
     // The function may change one argument while it reads the other.
     const merged = given(a, a === b && typeof b === "object" ? structuredClone(b) : b, { ...call, ancestor: ancestor ?? undefined });
     if (merged === undefined) throw new TypeError(`${what} returned nothing`);
+    if (merged === null) refuse("was merged to null by your function, which would discard both sides");
     return merged;
   };
   return definitions.get(given) ?? { kind: "own", own: given, join };
@@ -248,8 +249,11 @@ function extreme(name, sign) {
         if (kindOf(a) !== kindOf(b)) refuse(`is ${both(a, b)}, which \`${name}\` cannot compare`);
       }
       if (a === b) return a;
-      // Small numbers are no times, and the call costs more than this check.
-      if (typeof a === "string" || a >= RECENT_SECONDS_MIN) observer.onCompare?.("extreme", a, b);
+      if (typeof a === "string") return sign * (order(sortable(a), sortable(b)) || order(a, b)) > 0 ? a : b;
+      // Small numbers are no times, and the calls cost more than this check.
+      if (a >= RECENT_SECONDS_MIN && order(inSeconds(a), inSeconds(b)) * order(a, b) < 0 && isRecent(a) && isRecent(b) && !usage.isDataType) {
+        refuse(`is ${both(a, b)}, which look like times in different units; for times, use \`${name}Time\` instead of \`${name}\``);
+      }
       return sign * (order(a, b) || order(canonical(a), canonical(b))) > 0 ? a : b;
     },
   });
@@ -349,6 +353,17 @@ function timeOf(object, field) {
   // Protobuf's JSON has 64-bit integers as strings.
   const read = typeof time === "string" && (instant(time) ?? (/^\d{1,40}$/.test(time) && [BigInt(time)]));
   return read || refuse(`has ${brief(time)} as ${brief(field)}, and \`newest\` takes a number or a time such as "2026-01-15T10:00:00Z"`);
+}
+
+/**
+ * Orders Unix times whatever their units, and other numbers by size. Refuses a pair for which it cannot tell which of the two is meant.
+ * @type {(a: number | bigint, b: number | bigint, field: string) => number}
+ */
+function unixOrder(a, b, field) {
+  const bySize = order(a, b);
+  const byTime = order(inSeconds(a), inSeconds(b)) || bySize;
+  if (byTime === bySize || usage.isDataType || (isRecent(a) && isRecent(b))) return byTime;
+  return refuse(`has ${both(a, b)} as ${brief(field)}, which may be times in different units; write all times in one unit, or as timestamps`);
 }
 
 /**

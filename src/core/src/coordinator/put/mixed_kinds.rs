@@ -1,17 +1,26 @@
-//! Notices numbers and strings under one key of the types `max` and `min`, where one kind always beats the other.
+//! Keeps numbers and strings from meeting under one key of the types `max` and `min`, where one kind would always beat the other.
 
 use crate::bucket::Properties;
-use crate::coordinator::warning::Warning;
+use crate::reconcile::update::TypeRefusal;
 
 pub fn takes_offers(properties: &Properties) -> bool {
     let data_type = properties.data_type.as_ref();
-    data_type.is_some_and(|data_type| ["max", "min"].contains(&data_type.name.as_str()))
+    properties.has_built_in_resolver
+        && data_type.is_some_and(|data_type| ["max", "min"].contains(&data_type.name.as_str()))
 }
 
 /// For an operation that the type has accepted, and the view before it.
-pub fn mixed_offer(operation: &[u8], earlier: &[u8]) -> Option<Warning> {
+pub fn mixed_offer(operation: &[u8], earlier: &[u8]) -> Option<TypeRefusal> {
     let is_string = ends_in_string(operation.trim_ascii_end().strip_suffix(b"}")?)?;
-    (is_string != ends_in_string(earlier)?).then_some(Warning::MixedOffer { is_string })
+    let [offer, key] = if is_string {
+        ["string", "number"]
+    } else {
+        ["number", "string"]
+    };
+    (is_string != ends_in_string(earlier)?).then(|| TypeRefusal {
+        code: "mixed-kinds".to_owned(),
+        message: format!("the offer is a {offer}, but the key has a {key}; offer a {key}, or delete the key if it has the wrong kind"),
+    })
 }
 
 /// None if the JSON ends in neither a string nor a number.

@@ -62,7 +62,6 @@ struct Member {
     /// Its condition does not hold. In an exact bucket the cause may be its own first attempt, which only the type can tell.
     unmet: Option<PutError>,
     answer: OwnAnswer,
-    warning: Option<Warning>,
 }
 
 #[derive(Debug)]
@@ -184,7 +183,6 @@ impl OperationBatch {
             is_repeated: false,
             unmet: None,
             answer: OwnAnswer::default(),
-            warning: None,
         });
         self.has_read_replicas = false;
     }
@@ -430,7 +428,7 @@ impl OperationBatch {
                 durable_answered: acks.durable,
                 zones: acks.zones.to_vec(),
                 coordinator: self.me.clone(),
-                warnings: [&shown.warnings, member.warning.as_slice()].concat(),
+                warnings: shown.warnings.clone(),
                 is_token_stale: false,
             }))
         };
@@ -498,6 +496,9 @@ impl OperationBatch {
         applied: Applied,
         now: Millis,
     ) -> PutStep {
+        if takes_offers(&self.properties) && self.members.len() == asked {
+            self.refuse_mixed_offer(&applied);
+        }
         self.expire(now, PutError::too_late);
         if self.members.len() != asked {
             return PutStep::ReadLocal; // The state holds an operation whose client was told that nothing was stored.
@@ -507,6 +508,30 @@ impl OperationBatch {
             self.overflow = self.members.split_off(first_left);
         }
         self.settle(attempt, applied)
+    }
+
+    /// Only the first such offer is refused, because the later ones have met a state that holds it.
+    fn refuse_mixed_offer(&mut self, applied: &Applied) {
+        let mut effects = applied.outcomes.iter().map(|(_, effect)| effect);
+        let mut is_found = false;
+        self.fail_where(|member| {
+            if is_found || member.replayed.is_some() {
+                return Ok(());
+            }
+            let Some(UpdateEffect::Shown {
+                earlier: Some(earlier),
+                ..
+            }) = effects.next()
+            else {
+                return Ok(());
+            };
+            let offer = member.write.request.version.bytes();
+            let refusal = offer.and_then(|offer| mixed_offer(offer, earlier));
+            is_found = refusal.is_some();
+            refusal.map_or(Ok(()), |refusal| {
+                check_outcome(Some(UpdateOutcome::Refused(refusal)))
+            })
+        });
     }
 
     /// Fails the operations that were not accepted, and stores the state for the others.
@@ -578,17 +603,12 @@ impl OperationBatch {
                 ttl = member.write.request.ttl;
             }
             let UpdateEffect::Shown {
-                view,
-                is_changed,
-                earlier,
+                view, is_changed, ..
             } = effect
             else {
                 continue;
             };
             let request = &member.write.request;
-            member.warning = earlier
-                .filter(|_| takes_offers(&self.properties))
-                .and_then(|earlier| mixed_offer(request.version.bytes()?, &earlier));
             if !request.terms.omits_view {
                 member.answer = OwnAnswer {
                     view: Some(attempt.shown(view, ttl, &self.properties)),

@@ -58,6 +58,8 @@ impl Catalog {
         {
             restricted.merge_on_put = false;
             restricted.activation.is_quarantined = scope == IncidentScope::Quarantine;
+            // Edits need no laws, and the states of a type are nothing that a reader could merge.
+            restricted.activation.has_broken_law = !properties.has_one_state();
         }
         restricted
     }

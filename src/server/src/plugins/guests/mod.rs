@@ -13,15 +13,18 @@ use crate::runtime::clock::Clock;
 use meter::{Measured, Meter};
 use plugin_log::PluginLog;
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, Sender};
 use rejoin_sandbox::guest::CallReport;
 use rejoin_sandbox::workers::{Tenant, Workers, WorkersStatus};
 use sampler::Sampler;
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+
+const LOST_ANCESTOR: &str = "the bucket no longer has the value that these were made from, so a merge could undo a removal; merge them yourself and put with this context, or use a bucket with `--edits`";
 
 /// The guests of one node.
 pub struct Guests {
@@ -62,6 +65,15 @@ impl Guests {
     pub async fn ask(&self, sender: Option<Sender>, question: Question, timeout_ms: u64) -> Answer {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
         self.await_plugin(question.binding.digest, timeout_ms).await;
+        // Not in the sandbox, because the audit of another node's merge has to get the plugin's own answer.
+        if question.has_lost_ancestor() && self.workers.takes_ancestor(question.binding.digest) {
+            self.sampler.merges_without_ancestor.fetch_add(1, Relaxed);
+            let resolution = Resolution::KeepSiblings(LOST_ANCESTOR.to_owned());
+            return Answer::Resolved {
+                resolution,
+                fuel: 0,
+            };
+        }
         let (tenant, role) = (Tenant::of(&question), role(&question));
         let key = question.key.clone();
         let audited = self.sampler.on_question(&question);

@@ -5,12 +5,14 @@
 //!
 //! Invariant: at most `UPLOADS_MAX` are under way, and each ends.
 
+mod repack;
 pub(crate) mod rpc;
 mod script;
 
 use super::distribution::{Plugins, PushError};
 use super::shipped::ShippedPlugin;
 use crate::peers::client::client;
+use crate::plugins::edits_choice::merges_parts;
 use bytes::Bytes;
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
@@ -25,7 +27,7 @@ use rejoin_sandbox::library::{Admitted, Origin, name_of};
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::supervisor::for_request;
 use rejoin_wire::proto::peer as proto;
-use rejoin_wire::upload::{EDITS_REMARK, THREE_WAY_REMARK};
+use rejoin_wire::upload::{EDITS_REMARK, PARTS_REMARK, THREE_WAY_REMARK};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -159,6 +161,8 @@ impl Plugins {
         let mut accepted = self.accept(&admitted, uploader, was_here).await?;
         if matches!(&admitted.description.layout, Some(Ok(layout)) if layout.has_latest()) {
             accepted.remarks.push(EDITS_REMARK.to_owned());
+        } else if merges_parts(&admitted) && !admitted.is_updater {
+            accepted.remarks.push(PARTS_REMARK.to_owned());
         } else if admitted.description.is_three_way
             && admitted.description.script.is_none()
             && ShippedPlugin::by_any_version(admitted.digest).is_none()

@@ -25,7 +25,10 @@ impl Plugins {
         let _versioning = self.versioning.lock().await;
         let bytes = match self.newest_if_unchanged(&script).await? {
             Some(bytes) if !repack || is_current(&bytes) => bytes,
-            _ => self.pack(script).await?,
+            _ => {
+                let version = self.membership.catalog().next_version(&script.name);
+                self.pack(script, version).await?
+            }
         };
         let is_outdated = !is_current(&bytes);
         let mut accepted = self.take_in(bytes, uploader, told).await?;
@@ -59,8 +62,7 @@ impl Plugins {
         Ok((source_of(&bytes) == Some(&script.source)).then_some(bytes))
     }
 
-    async fn pack(&self, script: Script) -> Result<Bytes, UploadError> {
-        let version = self.membership.catalog().next_version(&script.name);
+    pub(super) async fn pack(&self, script: Script, version: String) -> Result<Bytes, UploadError> {
         let packer = self.library().packer().await?;
         let packed = self
             .law_checks()

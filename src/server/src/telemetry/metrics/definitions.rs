@@ -225,7 +225,7 @@ metrics! {
             "Merges of this node that another node has repeated for comparison";
             alert "it stops growing while resolvers are called";
         MERGES_WITHOUT_ANCESTOR = Counter "merges_without_ancestor":
-            "Gets and puts whose three-way resolver had no ancestor, although the values share a history";
+            "Gets and puts that kept siblings because their common ancestor was no longer retained";
             alert "it grows: removals may be undone, so move the data to a bucket with `--edits`";
         KEYS_MONITORED = Counter "keys_monitored":
             "Keys whose live siblings this node has checked against the merge laws";

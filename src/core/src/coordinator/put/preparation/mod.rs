@@ -17,7 +17,7 @@ use super::validation::{
     overfull, type_failure, validate, weigh,
 };
 use crate::bucket::{Policy, Properties};
-use crate::causality::ancestry::{common_ancestor, lacks_ancestor, lineage_of};
+use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
 use crate::causality::lifetime::with_expiries;
 use crate::causality::object::Object;
@@ -55,8 +55,6 @@ pub struct Preparation {
     warning: Option<Warning>,
     /// A question of the review may still be answered, and that answer must not be taken for the merge.
     is_review_late: bool,
-    /// The inputs of its merge share a history, whose value is gone.
-    lacks_ancestor: bool,
     /// The client's value in the current format, if the validator needs that and it differs.
     upgraded: Option<Bytes>,
 }
@@ -116,7 +114,6 @@ impl Preparation {
             resolved: Resolved::Single,
             warning: None,
             is_review_late: false,
-            lacks_ancestor: false,
             upgraded: None,
         }
     }
@@ -559,13 +556,6 @@ impl Preparation {
             // The client's value expired on its way here. It replaces what its context covers, and the rest keeps its dot.
             return self.store_plain(None);
         };
-        if let Ask::Resolve(siblings) = &question.ask
-            && self.properties.ancestors > 0
-        {
-            // The value of a writer who has not read since its last merge has no lineage.
-            self.lacks_ancestor = lacks_ancestor(siblings)
-                || (self.context.omits_own_write && common_ancestor(siblings).is_none());
-        }
         self.phase = Phase::Merging(merge);
         PutStep::Ask(Box::new(question))
     }

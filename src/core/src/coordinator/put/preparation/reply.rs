@@ -23,9 +23,6 @@ impl Preparation {
         let value_bytes = stored.bytes().map_or(0, Bytes::len);
         let mut warnings = Warning::of(&self.properties, value_bytes, siblings);
         warnings.extend(self.warning.clone());
-        if self.lacks_ancestor && matches!(self.resolved, Resolved::Merged { .. }) {
-            warnings.push(Warning::NoAncestor);
-        }
         warnings
     }
 
