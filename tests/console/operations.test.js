@@ -20,7 +20,7 @@ function seeMeasured(scope, label, traffic) {
 
 test("a_plugin_is_uploaded_with_its_counterexample_then_shadowed_activated_and_rolled_back", async (t) => {
   const first = await cluster.upload("corpus/bin/first-wins");
-  const page = await open(t, "plugins");
+  const page = await open(t, "plugins", { expectedErrors: /status of 409/ });
   const dialog = page.getByRole("dialog");
   await press(page, "Upload a plugin");
   await page.getByLabel("WebAssembly file").setInputFiles(pluginFile("corpus/bin/average"));

@@ -191,6 +191,7 @@ test("the_warnings_of_bindings_and_puts_are_shown", async (t) => {
   await press(page, "Create a bucket");
   await dialog.getByLabel("Name").fill("drafts");
   await dialog.getByLabel(/^Resolver/).selectOption(plugin);
+  await dialog.getByLabel("If it breaks a law").selectOption("true");
   await press(dialog, "Create");
   await page.getByRole("link", { name: "drafts" }).click();
   await card(page, "Source of unsorted").waitFor();

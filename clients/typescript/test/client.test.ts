@@ -68,7 +68,7 @@ for (const [name, connect] of Object.entries(transports)) {
       }
       await carts.put("k", '{"items":{"jam":1,"milk":1}}', { context: first.context });
 
-      assert.equal((await carts.get("k")).values.length, 2);
+      assert.equal((await carts.get("k")).kind, "siblings");
     });
 
     test("a resolver is bound by its name, with params, and can be downloaded", async () => {
