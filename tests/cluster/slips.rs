@@ -4,9 +4,8 @@ use super::absence::{assert_all, assert_refused, fill, owners};
 use super::harness::{Harness, Node, putting, until};
 use super::zones::zoned::{cut, heal, replicated};
 use rejoin_core::limits::{DEPARTURES_MAX, NODE_NAMES_MAX};
-use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::{Departure, DiskId};
-use rejoin_core::metadata::journal::WHOLE_KEY;
+use rejoin_core::metadata::journal::{CatalogJournal, WHOLE_KEY};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::NodeId;
 use rejoin_core::replica::storage::{Batch, Storage as _};
@@ -318,8 +317,8 @@ fn age(harness: &Harness, place: usize) {
     let mut storage = SledStorage::open(&harness.cluster.folder(place), options)
         .expect("opens")
         .storage;
-    let mut catalog = Catalog::decode(storage.get(WHOLE_KEY).expect("reads").expect("a catalog"))
-        .expect("a catalog");
+    let whole = storage.get(WHOLE_KEY).expect("reads").expect("a catalog");
+    let (mut journal, mut catalog) = CatalogJournal::read(whole, []).expect("a catalog");
     let facts = catalog.nodes().next().expect("a node").1.clone();
     let former = NODE_NAMES_MAX - catalog.nodes().count() - 1;
     for number in 0..DEPARTURES_MAX - 1 {
@@ -340,7 +339,9 @@ fn age(harness: &Harness, place: usize) {
         catalog.note_departure(node, DiskId(number as u64 + 2), departure);
     }
     let mut batch = Batch::default();
-    batch.put(WHOLE_KEY.into(), catalog.encode());
+    for (key, value) in journal.write_whole(&catalog) {
+        batch.put(key, value.expect("there are no separate rows to delete"));
+    }
     storage
         .apply(batch)
         .and_then(|()| storage.sync())
