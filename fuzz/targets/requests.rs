@@ -232,6 +232,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         with_siblings: true,
         raw: false,
         quorum: 0,
+        allow_partial: false,
     };
     let list = proto::ListKeysRequest {
         bucket: carts(),

@@ -69,7 +69,19 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
     let mut harness = Harness::of(5).await;
     fill(&harness, "--w 3").await;
     harness.edit("bucket create single").await;
+    harness.edit("bucket create balances --type counter").await;
     let mut down = owners(&harness).await;
+    let mut account = String::new();
+    for key in (0..).map(|number| format!("account-{number}")) {
+        let primaries = super::zones::zoned::primaries(&harness, "balances", &key).await;
+        if primaries.iter().all(|place| down.contains(place)) {
+            account = format!("/v1/buckets/balances/keys/{key}");
+            break;
+        }
+    }
+    let deposit = format!("PATCH {account}");
+    let before = Http::at(harness.cluster.url(0));
+    assert_eq!(before.ok(&deposit, r#"{"increment": 500}"#).await, 500);
     down.sort_unstable();
     let up = (0..5).find(|place| !down.contains(place)).expect("two are");
     for place in &down {
@@ -100,10 +112,18 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
         .await
         .expect("a part");
     assert_eq!(exported[0]["is_partial"], true);
-    assert_refused(&harness, up, "get notes key-0", "no owner confirmed").await;
+    for line in ["get notes key-0", "delete notes key-0 --w 1"] {
+        assert_refused(&harness, up, line, "whole partition").await;
+    }
+    let partial = "get notes key-0 --allow-partial";
+    assert_refused(&harness, up, partial, "no owner confirmed").await;
 
     let http = Http::at(harness.cluster.url(up));
-    let missing = http.ask("GET /v1/buckets/notes/keys/key-0").await;
+    let deposited = http.send(&deposit, &[], r#"{"increment": 1}"#).await;
+    assert_eq!(deposited.status, 204, "{deposited:?}");
+    let path = "GET /v1/buckets/notes/keys/key-0";
+    http.ask(path).await.is_problem(503, "NO_WHOLE_REPLICA");
+    let missing = http.ask(&format!("{path}?allow_partial=true")).await;
     missing.is_problem(404, "NO_SUCH_KEY");
     assert_eq!(missing.header("rejoin-unconfirmed"), "true");
     http.ask("GET /v1/buckets/notes/keys?order=asc")
@@ -122,7 +142,10 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
         .await
         .expect("it connects")
         .bucket("notes");
-    let got = notes.get("key-0").with_details().await.expect("the get");
+    let error = notes.get("key-0").await.expect_err("the key may exist");
+    assert!(error.to_string().contains("whole partition"), "{error}");
+    let got = notes.get("key-0").allow_partial().with_details();
+    let got = got.await.expect("the get");
     assert_eq!((got.read.found, got.is_unconfirmed), (Found::Nothing, true));
     let mut scan = notes.scan("").allow_partial();
     while scan.next().await.expect("a page").is_some() {}
@@ -139,8 +162,6 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
     };
     let refused = node.try_put(creation).await.expect_err("the key may exist");
     assert_eq!(error_info(&refused).1["outcome"], "not-stored");
-    let deleted = http.ask("DELETE /v1/buckets/notes/keys/key-0?w=1").await;
-    assert!(deleted.header("rejoin-warning").contains("has not seen"));
     node.try_put(put).await.expect("it is always writable");
     harness.end().await;
 }
@@ -163,7 +184,7 @@ async fn local_read_asks_another_zone_when_its_own_cannot_answer() {
             .try_get(getting("notes", "other"))
             .await
             .expect("the get");
-        assert!(absent.values.is_empty() && !absent.is_unconfirmed);
+        assert!(absent.values.is_empty());
         harness.end().await;
     }
 }
@@ -225,12 +246,7 @@ async fn lost_partitions_stay_unknown_over_a_restart_until_the_loss_is_accepted(
                 .collect::<Vec<_>>(),
             ["notes"]
         );
-        assert!(
-            node.try_get(getting("notes", "key-0"))
-                .await
-                .expect("the get")
-                .is_unconfirmed
-        );
+        assert_refused(&harness, owner, "get notes key-0", "whole partition").await;
         assert_refused(&harness, owner, "export notes", "whole partition").await;
         assert_refused(&harness, owner, "bucket set notes --n 2", "refilled").await;
         harness
@@ -245,13 +261,8 @@ async fn lost_partitions_stay_unknown_over_a_restart_until_the_loss_is_accepted(
             .run(owner, "cluster members --wait")
             .await
             .expect("the refill ends");
-        assert!(
-            !node
-                .try_get(getting("notes", "key-0"))
-                .await
-                .expect("the get")
-                .is_unconfirmed
-        );
+        let lost = node.try_get(getting("notes", "key-0")).await;
+        assert_eq!(lost.expect("the get").values, []);
         assert!(
             (1..KEYS).contains(
                 &harness

@@ -218,7 +218,7 @@ const EVERY_OPTION: [&[(&str, &str, &str)]; 4] = [
         ("type", "'counter'", "counter"),
         ("exact", "true", ""),
         ("collection-separator", "'7'", "7"),
-        ("request-ids", "'per-caller'", "per-caller"),
+        ("request-ids", "'shared'", "shared"),
         ("ttl", "'36h'", "36h"),
         ("keep-expiry", "true", "true"),
         ("replicas-per-zone", "1", "1"),
@@ -384,7 +384,7 @@ async fn a_mistake_or_a_risk_in_one_bucket_changes_none() {
         (
             REFUSED,
             "[a]",
-            "[a]\nrequest-ids = 'per-caller'",
+            "[a]\nrequest-ids = 'shared'",
             "`request-ids` is fixed",
         ),
         (
@@ -485,7 +485,8 @@ async fn a_new_rule_is_tried_on_the_open_conflicts_of_documents() {
     project.write("cart.js", rule);
     project.deploy(0, file, "").await;
     for value in [r#"{"qty":1,"a":1}"#, r#"{"qty":5,"b":2}"#] {
-        put(&node, "carts", "k", value).await;
+        let save = format!(r#"apply carts k {{"to":{value}}}"#);
+        harness.run(0, &save).await.expect("the save");
     }
     let shown = texts(&node.try_get(getting("carts", "k")).await.expect("the cart")).concat();
     project.write("cart.js", format!("// The larger one wins.\n{rule}"));

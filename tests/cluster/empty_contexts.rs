@@ -67,7 +67,7 @@ async fn an_empty_header_or_flag_is_not_taken_for_a_blind_write() {
         (DELETE, "Rejoin-Context: \r\n", 400),
         (PUT, "If-Match: \r\n", 412),
         (PUT, if_unchanged.as_str(), 412),
-        (DELETE, if_unchanged.as_str(), 200),
+        (DELETE, if_unchanged.as_str(), 412),
         (DELETE, seen_nothing.as_str(), 200),
     ] {
         let response = http.call(line, headers, "").await;

@@ -172,7 +172,11 @@ async fn siblings_are_json_or_multipart_and_their_context_replaces_them() {
     );
     let delete = "DELETE /v1/buckets/notes/keys/k";
     let old = http
-        .send(delete, &[("if-match", stale.header("etag"))], "")
+        .send(
+            &format!("{delete}?strict=false"),
+            &[("if-match", stale.header("etag"))],
+            "",
+        )
         .await;
     assert_eq!(
         old.json()["siblings"],
@@ -397,6 +401,23 @@ async fn a_shortage_of_replicas_has_the_reason_and_outcome_that_grpc_gives() {
         *facts["outcome"]
     );
     assert_eq!(by_http.header("retry-after"), "1");
+
+    // The status is sent before the last lines of a long batch are known, and one of those may succeed.
+    let line = "{\"key\": \"k\", \"value\": \"v\"}\n";
+    for (failures, last, status) in [
+        (3, "", 503),
+        (400, r#"{"key": "k", "value": "v", "w": 1}"#, 504),
+    ] {
+        let batch = http
+            .send(
+                "POST /v1/buckets/wide/batch/put",
+                &[],
+                line.repeat(failures) + last,
+            )
+            .await;
+        assert_eq!(batch.status, status, "{batch:?}");
+        assert_eq!(batch.headers.contains_key("retry-after"), status == 503);
+    }
     harness.end().await;
 }
 

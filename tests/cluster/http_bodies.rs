@@ -134,59 +134,81 @@ async fn a_stalled_body_is_not_stored_and_an_oversized_one_is_not_invited() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn what_an_operation_does_not_use_gets_a_warning() {
+async fn what_an_operation_does_not_use_is_refused() {
     let harness = shared::cluster().await;
     let http = notes(&harness).await;
     let put = "PUT /v1/buckets/notes/keys/k";
-    for (line, header, body, warning) in [
+    let delete = "DELETE /v1/buckets/notes/keys/k";
+    http.ok(put, "kept").await;
+    let line = r#"{"key": "k", "value": "v"}"#;
+    let id = ("idempotency-key", "1");
+    let with_ttl = format!("{BATCH}?ttl=1s");
+    for (line, headers, body, reason, advice) in [
+        (BATCH, &[id][..], line, "BAD_HEADER", "`request_id`"),
         (
-            "GET /v1/buckets?ttl=1",
-            None,
-            "",
-            "the query parameter `ttl` was ignored",
+            BATCH,
+            &[("if-none-match", "*")],
+            line,
+            "BAD_HEADER",
+            "lines",
         ),
+        (&with_ttl, &[], line, "BAD_QUERY", "`ttl`"),
         (
             "POST /v1/rpc/Buckets/List?w=3",
-            None,
+            &[],
             "{}",
-            "the query parameter `w` was ignored",
+            "BAD_QUERY",
+            "body",
+        ),
+        (
+            "POST /v1/rpc/Kv/Put",
+            &[id],
+            "{}",
+            "BAD_HEADER",
+            "`request_id`",
         ),
         (
             put,
-            Some(("rejoin-ttl", "1s")),
+            &[("rejoin-ttl", "1s")],
             "v",
-            "the header `rejoin-ttl` was ignored",
+            "BAD_HEADER",
+            "`rejoin-ttl`",
         ),
+        (
+            put,
+            &[("content-md5", "AAAA")],
+            "v",
+            "BAD_HEADER",
+            "no effect",
+        ),
+        (
+            put,
+            &[id, ("idempotency-key", "2")],
+            "v",
+            "BAD_HEADER",
+            "once",
+        ),
+        (delete, &[id], "", "BAD_HEADER", "context"),
         (
             "GET /v1/status",
-            Some(("if-match", "*")),
+            &[("if-match", "*")],
             "",
-            "the header `if-match` was ignored",
-        ),
-        (
-            "DELETE /v1/buckets/notes/keys/k",
-            None,
-            "{}",
-            "the body was ignored",
-        ),
-        (
-            "PUT /v1/buckets/notes/keys/k?w=2",
-            Some(("rejoin-metadata", "a=b")),
-            "v",
-            "",
-        ),
-        (
-            "HEAD /v1/buckets/notes/keys/k?r=2",
-            Some(("rejoin-timeout", "9s")),
-            "",
-            "",
+            "BAD_HEADER",
+            "`if-match`",
         ),
     ] {
-        let reply = http.send(line, header.as_slice(), body).await;
-        assert!(reply.status < 400, "{line}: {reply:?}");
-        assert_eq!(reply.header("rejoin-warning"), warning, "{line}");
+        let problem = http.send(line, headers, body).await.is_problem(400, reason);
+        let detail = problem["detail"].as_str().expect("a detail");
+        assert!(detail.contains(advice), "{line}: {detail}");
     }
+    http.send(delete, &[], r#"{"context": "AAAA"}"#)
+        .await
+        .is_problem(415, "UNSUPPORTED_BODY");
+    let harmless = [id, ("rejoin-timeout", "9s")];
+    let got = http
+        .send("GET /v1/buckets/notes/keys/k?r=3", &harmless, "")
+        .await;
+    assert_eq!((got.status, &got.body[..]), (200, &b"kept"[..]));
     harness.end().await;
 }
 

@@ -114,6 +114,7 @@ async fn writes_evaluate_stars_and_lists_and_a_strict_delete_changes_nothing_whe
         (PUT, "if-match", &*stale_list),
         (PUT, "if-match", "\"other\""),
         (PUT, "if-none-match", &*current),
+        (DELETE, "if-match", &*stale),
         (DELETE, "if-match", &*stale_list),
         (DELETE, "if-none-match", "*"),
         (STRICT_DELETE, "if-match", &*stale),

@@ -97,6 +97,7 @@ mod otlp;
 mod outcomes;
 mod overload;
 mod parsed_puts;
+mod past_values;
 mod pipeline_client;
 mod pipeline_protocol;
 mod planned_stops;

@@ -225,8 +225,9 @@ async fn stranger_cannot_cancel_an_edit_by_writing_a_document_again() {
             )
             .await
     };
+    let creation = forum.send(Kind::Writer, "PATCH", "", &[], r#"{"to": {}}"#);
+    assert_refused(&creation.await, "has already");
     for (from, to) in [
-        (json!(null), json!({})),
         (json!({}), post.clone()),
         (json!({"title": "b"}), json!({"title": "a"})),
         (

@@ -355,6 +355,9 @@ async fn late_delete_reports_its_survivor_and_late_removal_can_be_refused() {
             .await
             .is_problem(412, "CONDITION_FAILED");
     }
+    hits.send("PATCH", "", &context, reset)
+        .await
+        .is_problem(400, "BAD_CONDITION");
     let current = hits.get().await;
     assert_eq!(current.json(), 101);
     assert_eq!(
@@ -504,8 +507,8 @@ async fn full_key_accepts_removals() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn request_ids_are_shared_unless_the_bucket_keeps_them_per_caller() {
-    for (request_ids, count) in [("shared", 1), ("per-caller", 2)] {
+async fn request_ids_are_per_caller_unless_the_bucket_shares_them() {
+    for (request_ids, count) in [("shared", 1), ("per-caller", 2), ("", 2)] {
         let secured = SecuredNode::open(&[]).await;
         let http = Http::at(secured.url());
         let by = async |kind, line: &str, header, body: Value| {

@@ -168,6 +168,21 @@ async fn a_failed_condition_spends_the_token_and_a_misused_token_stores_nothing(
         let told = refusal(&nodes[0], for_one, Code::Unavailable, "TOKEN_UNUSABLE").await;
         assert_eq!(told, expected);
     }
+    // Over HTTP, an unknown outcome must not invite a repeat.
+    let http = crate::http_client::Http::at(harness.cluster.url(0));
+    let issued = http.ok("POST /v1/buckets/notes/write-tokens/k", "").await;
+    let token = [(
+        "rejoin-write-token",
+        issued["write_token"].as_str().expect("a token"),
+    )];
+    let reply = http
+        .send("PUT /v1/buckets/notes/keys/k?w=1", &token, "v")
+        .await;
+    assert_eq!(
+        reply.is_problem(504, "TOKEN_UNUSABLE")["outcome"],
+        "unknown"
+    );
+    assert_eq!(reply.header("retry-after"), "");
     assert_eq!(texts(&nodes[0].get("notes", "k").await), NOTHING);
 
     nodes[0].try_put(put.clone()).await.expect("it is unused");

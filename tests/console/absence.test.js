@@ -39,7 +39,8 @@ test("a_key_whose_owner_is_cut_off_may_exist", async (t) => {
   let key = 0;
   await eventually(async () => {
     key += 1;
-    assert.ok((await cluster.call("Kv/Get", { bucket: "b", key: base64(String(key)) })).is_unconfirmed);
+    const get = { bucket: "b", key: base64(String(key)), allow_partial: true };
+    assert.ok((await cluster.call("Kv/Get", get)).is_unconfirmed);
   });
   const page = await open(t, `keys?bucket=b&key=${key}`, { expectedErrors: /status of 503/ });
   await see(page, "Not found, but the key may exist.");

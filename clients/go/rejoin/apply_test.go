@@ -52,7 +52,7 @@ func TestAnOperationSaysWhetherItsViewChangedOrIsLater(t *testing.T) {
 	expect(t, "[a b c] later")(add("b", unseen))
 }
 
-func TestAnOperationChecksAConditionButIgnoresAContextAlone(t *testing.T) {
+func TestAnOperationChecksAConditionAndRefusesAContextAlone(t *testing.T) {
 	ctx, client, bucket := newTypedBucket(t, "counter")
 	counts, fails := client.Counter(bucket.name), expect(t, "CONDITION_FAILED")
 	ifAbsent := WithCondition(rejoinpb.Condition_CONDITION_IF_ABSENT)
@@ -65,7 +65,8 @@ func TestAnOperationChecksAConditionButIgnoresAContextAlone(t *testing.T) {
 	batch := []Item{{"k", []byte(`{"increment":1}`), []WriteOption{ifContext, seen}}}
 	must(t, bucket.BatchApply(ctx, batch)[0].Err)
 	fails(nil, bucket.BatchApply(ctx, batch)[0].Err)
-	expect(t, "3")(counts.Increment(ctx, "k", 1, seen))
+	expect(t, "BAD_CONDITION")(counts.Increment(ctx, "k", 1, seen))
+	expect(t, "3")(counts.Increment(ctx, "k", 1))
 
 	mine := Counter{Handle[int64]{client.Session().Bucket(bucket.name)}}
 	expect(t, "3")(mine.Get(ctx, "k"))

@@ -87,7 +87,7 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 	if b.isTyped(ctx) {
 		return Written{}, b.typedRefusal()
 	}
-	return b.putInSession(ctx, request, options)
+	return b.putInSession(ctx, request)
 }
 
 func (b *Bucket) put(ctx context.Context, request *rejoinpb.PutRequest) (Written, error) {

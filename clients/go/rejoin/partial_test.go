@@ -40,9 +40,9 @@ func TestWithoutItsOwnerAKeyIsUnconfirmedAndAListingFailsOrIsPartial(t *testing.
 
 	var hidden []string
 	for _, key := range keys {
-		read, err := bucket.Get(ctx, key)
+		read, err := bucket.Get(ctx, key, WithAllowPartial())
 		for errors.Is(err, ErrUnavailable) && ctx.Err() == nil {
-			read, err = bucket.Get(ctx, key)
+			read, err = bucket.Get(ctx, key, WithAllowPartial())
 		}
 		must(t, err)
 		if read.IsUnconfirmed != (len(read.Values) == 0) {
@@ -55,11 +55,14 @@ func TestWithoutItsOwnerAKeyIsUnconfirmedAndAListingFailsOrIsPartial(t *testing.
 	if len(hidden) == 0 {
 		t.Fatal("no key is unconfirmed")
 	}
-	if result := bucket.BatchGet(ctx, hidden)[0]; !result.Answer.IsUnconfirmed {
+	if result := bucket.BatchGetWith(ctx, hidden, WithAllowPartial())[0]; !result.Answer.IsUnconfirmed {
 		t.Errorf("in a batch: %+v", result)
 	}
-	if count, err := client.Counter("single").GetDetailed(ctx, hidden[0]); !count.IsUnconfirmed {
+	if count, err := client.Counter("single").GetDetailed(ctx, hidden[0], WithAllowPartial()); !count.IsUnconfirmed {
 		t.Errorf("through a handle: %+v, %v", count, err)
+	}
+	if count, err := client.Counter("single").Get(ctx, hidden[0]); Reason(err) != "NO_WHOLE_REPLICA" {
+		t.Errorf("by default: %v, %v", count, err)
 	}
 
 	expectNoWholeReplica(t, bucket.Scan(ctx, Range{}))

@@ -68,19 +68,8 @@ func (b *Bucket) keep(key string, context CausalContext, documents ...[]byte) {
 	}
 }
 
-func (b *Bucket) putInSession(ctx context.Context, put *rejoinpb.PutRequest, options []WriteOption) (Written, error) {
-	base, mayBeForgotten := b.session.recallBase(bucketKey{b.name, string(put.Key)})
-	hasCondition := put.Condition != rejoinpb.Condition_CONDITION_UNSPECIFIED
-	if !mayBeForgotten || hasCondition || namesContext(options) || !b.description(ctx).mergesEdits {
-		return b.putOrSave(ctx, put, base, nil)
-	}
-	// Adding every field to an existing document would bring back what others have removed.
-	put.Condition, put.Context = rejoinpb.Condition_CONDITION_IF_ABSENT, nil
-	written, err := b.put(ctx, put)
-	if Reason(err) == "CONDITION_FAILED" {
-		err = &Error{ErrRefused, "BASE_REQUIRED", "the session does not remember this document; get it again"}
-	}
-	return written, err
+func (b *Bucket) putInSession(ctx context.Context, put *rejoinpb.PutRequest) (Written, error) {
+	return b.putOrSave(ctx, put, b.session.recallBase(bucketKey{b.name, string(put.Key)}), nil)
 }
 
 // putOrSave sends the one that suits the bucket, and the other if a refusal shows that its description was wrong.

@@ -28,8 +28,6 @@ type Session struct {
 	order      list.List
 	bases      map[bucketKey]*saveBase
 	basesBytes int
-	// Whether any base was evicted.
-	hasForgotten bool
 }
 
 type sessionEntry struct {
@@ -73,14 +71,14 @@ func (s *Session) remember(key bucketKey, context CausalContext) {
 	if len(s.entries) > contextsMax {
 		oldest := s.order.Remove(s.order.Front()).(sessionEntry).key
 		delete(s.entries, oldest)
-		s.hasForgotten = s.dropBase(oldest) || s.hasForgotten
+		s.dropBase(oldest)
 	}
 }
 
-func (s *Session) recallBase(key bucketKey) (base *saveBase, mayBeForgotten bool) {
+func (s *Session) recallBase(key bucketKey) *saveBase {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	return s.bases[key], s.hasForgotten && s.bases[key] == nil
+	return s.bases[key]
 }
 
 // rememberBase follows remember, in a bucket that may merge edits.
@@ -95,15 +93,12 @@ func (s *Session) rememberBase(key bucketKey, base *saveBase) {
 	s.basesBytes += base.sizeBytes
 	for entry := s.order.Front(); s.basesBytes > basesBytesMax; entry = entry.Next() {
 		s.dropBase(entry.Value.(sessionEntry).key)
-		s.hasForgotten = true
 	}
 }
 
-func (s *Session) dropBase(key bucketKey) bool {
-	base := s.bases[key]
-	if base != nil {
+func (s *Session) dropBase(key bucketKey) {
+	if base := s.bases[key]; base != nil {
 		s.basesBytes -= base.sizeBytes
 		delete(s.bases, key)
 	}
-	return base != nil
 }

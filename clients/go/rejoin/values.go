@@ -36,6 +36,7 @@ type Read struct {
 	// Zones are those of the replicas that answered. It is empty in a scan.
 	Zones []string
 	// IsUnconfirmed says that the key may exist although it was not found: no owner with the whole partition answered.
+	// Only a get with [WithAllowPartial] ends like that.
 	IsUnconfirmed bool
 }
 
@@ -140,6 +141,12 @@ func WithPR(pr uint32) GetOption {
 // WithReadQuorum sets whether the replicas of all zones count, or only those in the zone of the queried node.
 func WithReadQuorum(quorum rejoinpb.Quorum) GetOption {
 	return func(request *rejoinpb.GetRequest) { request.Quorum = quorum }
+}
+
+// WithAllowPartial makes a get set IsUnconfirmed, instead of failing with NO_WHOLE_REPLICA, if no owner can confirm
+// that the key is absent. For a scan, use [Bucket.ScanPartial].
+func WithAllowPartial() GetOption {
+	return func(request *rejoinpb.GetRequest) { request.AllowPartial = true }
 }
 
 // WithRaw returns the stored state of a data type instead of its view.

@@ -211,7 +211,7 @@ def test_an_existing_bucket_warns_of_each_given_property_that_it_lacks(recwarn: 
             ({"type": "counter"}, "type='', not 'counter'"),
             ({"resolver": "grow-only-set"}, "resolver.plugin='shopping-cart', not 'grow-only-set'"),
             ({"validator": "cart-validator"}, "validator.plugin='', not 'cart-validator'"),
-            ({"request_ids": "per-caller"}, "request_ids='shared', not 'per-caller'"),
+            ({"request_ids": "shared"}, "request_ids='per-caller', not 'shared'"),
             ({"n": 2, "ttl": timedelta(0)}, "n=3, not 2; ttl_ms=60000, not 0"),
             ({"ack": "buffered"}, "ack='ACK_DURABLE', not 'ACK_BUFFERED'"),
         ]

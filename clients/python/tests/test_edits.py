@@ -51,7 +51,5 @@ def test_an_update_works_with_a_wrong_description(edits: bool, believed: bool | 
 def test_a_session_keeps_a_bounded_size_of_documents() -> None:
     contexts = Contexts(8)
     for key in (b"a", b"b", b"b", b"c"):
-        assert not contexts.has_forgotten
         contexts.put("lists", key, b"seen", [bytes(BASES_BYTES_MAX // 2)])
     assert [bool(contexts.base("lists", key)) for key in (b"a", b"b", b"c")] == [False, True, True]
-    assert contexts.has_forgotten

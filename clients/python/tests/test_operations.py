@@ -52,7 +52,7 @@ def test_a_replay_gives_its_first_view_or_says_that_it_cannot(db: rejoin.Client)
     assert found == [(True, 1, True, False), (True, 3, None, True)]
 
 
-def test_an_operation_checks_a_condition_but_ignores_a_context_alone(db: rejoin.Client) -> None:
+def test_an_operation_checks_a_condition_and_refuses_a_context_alone(db: rejoin.Client) -> None:
     counts = db.counter(create(db, type="counter"))
     assert refusal(lambda: counts.increment("k", condition="if-present")) == "CONDITION_FAILED"
     seen = counts.apply_detailed("k", {"increment": 1}, condition="if-absent").context
@@ -61,7 +61,8 @@ def test_an_operation_checks_a_condition_but_ignores_a_context_alone(db: rejoin.
     fresh, stale = (counts.bucket.batch_apply([operation])[0] for _ in range(2))
     assert isinstance(fresh, rejoin.Applied) and (fresh.view, fresh.changed) == (b"2", True)
     assert isinstance(stale, rejoin.RefusedError) and stale.reason == "CONDITION_FAILED"
-    assert counts.increment("k", context=seen) == 3
+    assert refusal(lambda: counts.increment("k", context=seen)) == "BAD_CONDITION"
+    assert counts.increment("k") == 3
 
     mine = db.session().bucket(counts.bucket.name)
     mine.get("k")

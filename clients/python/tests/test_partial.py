@@ -32,23 +32,26 @@ def nodes() -> Iterator[str]:
                 bucket.put(key, "v")
             listing = bucket.keys(allow_partial=True)
             assert sorted(listing) == KEYS and not listing.is_partial
-            assert not bucket.get("missing").is_unconfirmed
+            assert not bucket.get("missing", allow_partial=True).is_unconfirmed
             os.kill(int(pids.split(",")[-1]), signal.SIGKILL)
             deadline = time.monotonic() + 120
-            while not all(isinstance(read, rejoin.Read) for read in bucket.batch_get(KEYS)):
+            while not all(isinstance(read, rejoin.Read) for read in bucket.batch_get(KEYS, allow_partial=True)):
                 assert time.monotonic() < deadline
         yield urls
 
 
-def test_a_key_whose_owner_is_down_is_unconfirmed(nodes: str) -> None:
+def test_a_get_without_its_owner_fails_unless_it_may_be_partial(nodes: str) -> None:
     with rejoin.connect(nodes, timeout=10) as client:
         bucket = client.bucket("single")
-        reads = [bucket.get(key) for key in KEYS]
-        for read in [*reads, *bucket.batch_get(KEYS)]:
+        reads = [bucket.get(key, allow_partial=True) for key in KEYS]
+        for read in [*reads, *bucket.batch_get(KEYS, allow_partial=True)]:
             assert isinstance(read, rejoin.Read) and read.is_unconfirmed == (read.value is None)
         hidden = KEYS[[read.value for read in reads].index(None)]
-        count = client.counter("single").get_detailed(hidden)
+        count = client.counter("single").get_detailed(hidden, allow_partial=True)
         assert (count.view, count.is_unconfirmed) == (0, True)
+        with pytest.raises(rejoin.UnavailableError) as raised:
+            client.counter("single").get(hidden)
+        assert raised.value.reason == "NO_WHOLE_REPLICA"
 
 
 @pytest.mark.parametrize("method", ["scan", "keys"])

@@ -96,7 +96,10 @@ export interface Attributes {
   ttlMs?: number;
 }
 
-export interface GetOptions extends ReadQuorum, RequestOptions {}
+export interface GetOptions extends ReadQuorum, RequestOptions {
+  /** Set `isUnconfirmed`, instead of failing with `NO_WHOLE_REPLICA`, if no owner can confirm that the key is absent. */
+  allowPartial?: boolean;
+}
 
 export interface RawOption {
   /** In a bucket that has a type: the stored state instead of its view. */
@@ -294,21 +297,11 @@ export class Bucket<T> {
     const request = this.#putRequest({ ...options, key, value });
     const deadline = this.#nodes.deadline(options);
     if (this.#session && (await this.#descriptions.isTyped(this.name, deadline))) throw this.#typedRefusal();
-    return this.#session ? this.#putInSession(request, options.context, deadline) : this.#put(request, deadline);
+    return this.#session ? this.#putInSession(request, deadline) : this.#put(request, deadline);
   }
 
-  async #putInSession(request: kv.PutRequest, explicit: Context | undefined, deadline: Deadline): Promise<Stored<T>> {
-    const base = this.#session?.base(this.name, request.key);
-    const mayBeForgotten = this.#session?.hasForgotten && !base && explicit === undefined && !request.condition;
-    if (!mayBeForgotten || !(await this.#mergesEdits(deadline))) return this.#putOrSave(request, base, deadline);
-    try {
-      // Adding every field to an existing document would bring back what others have removed.
-      return await this.#put({ ...request, condition: CONDITIONS.absent, context: new Uint8Array() }, deadline);
-    } catch (error) {
-      if (!isRefusal(error, "CONDITION_FAILED")) throw error;
-      const message = "the session does not remember this document; get it again";
-      throw new RefusedError({ reason: "BASE_REQUIRED", message });
-    }
+  #putInSession(request: kv.PutRequest, deadline: Deadline): Promise<Stored<T>> {
+    return this.#putOrSave(request, this.#session?.base(this.name, request.key), deadline);
   }
 
   /** Sends the one that suits the bucket, and the other if a refusal shows that its description was wrong. */
@@ -386,8 +379,6 @@ export class Bucket<T> {
 
   #applyRequest(item: ApplyItem & ApplyOptions): kv.ApplyRequest {
     const { key, operation, requestId, ttlMs, omitValue, applyIf } = item;
-    // An operation of a type ignores even a malformed context. A save without one is refused by the node.
-    const hasContext = /^[\w+/=-]+$/.test(item.context ?? "");
     return create(kv.ApplyRequestSchema, {
       ...encodeWriteOptions(item),
       bucket: this.name,
@@ -397,7 +388,7 @@ export class Bucket<T> {
       omitValue,
       ttlMs: encodeTtl(ttlMs),
       condition: choice("applyIf", CONDITIONS, applyIf),
-      context: applyIf === "unchanged" || hasContext ? this.#context(encodeKey(key), item.context) : undefined,
+      context: applyIf === "unchanged" || item.context ? this.#context(encodeKey(key), item.context) : undefined,
     });
   }
 
@@ -572,7 +563,7 @@ export class Bucket<T> {
       return requests.map(() => ({ ok: false, error: this.#typedRefusal() }));
     }
     if (this.#session && (await this.#mergesEdits(this.#nodes.deadline(options)))) {
-      return this.#saveEach(listed, requests, options);
+      return this.#saveEach(requests, options);
     }
     const results = await this.#writeBatch("batchPut", options, {
       requests,
@@ -586,13 +577,13 @@ export class Bucket<T> {
     });
   }
 
-  async #saveEach(items: PutItem<T>[], requests: kv.PutRequest[], options: RequestOptions) {
+  async #saveEach(requests: kv.PutRequest[], options: RequestOptions) {
     const results: BatchResult<Stored<T>>[] = [];
     const waiting = requests.entries();
     const work = async () => {
       for (const [index, request] of waiting) {
         try {
-          const result = await this.#putInSession(request, items[index]!.context, this.#nodes.deadline(options));
+          const result = await this.#putInSession(request, this.#nodes.deadline(options));
           results[index] = { ok: true, result };
         } catch (error) {
           if (!(error instanceof RejoinError)) throw error;
@@ -691,8 +682,9 @@ export class Bucket<T> {
     return new RefusedError({ reason: "BUCKET_IS_TYPED", message });
   }
 
-  #getRequest(key: Key, { r, pr, quorum }: ReadQuorum): kv.GetRequest {
-    return create(kv.GetRequestSchema, { bucket: this.name, key: encodeKey(key), r, pr, quorum: encodeQuorum(quorum) });
+  #getRequest(key: Key, { r, pr, quorum, allowPartial }: GetOptions): kv.GetRequest {
+    const options = { r, pr, quorum: encodeQuorum(quorum), allowPartial };
+    return create(kv.GetRequestSchema, { bucket: this.name, key: encodeKey(key), ...options });
   }
 
   #putRequest(put: PutItem<T> & PutOptions): kv.PutRequest {

@@ -66,11 +66,12 @@ interface ApplyJson {
 }
 
 export function encodeBatchGet(requests: kv.GetRequest[]) {
-  const lines = requests.map(({ key, r, pr, quorum }) => ({
+  const lines = requests.map(({ key, r, pr, quorum, allowPartial }) => ({
     ...encodeBytes("key", key),
     r,
     pr,
     quorum: quorumName(quorum),
+    allow_partial: allowPartial || undefined,
   }));
   return { path: `${bucketPath(requests)}/batch/get`, body: encodeLines(lines) };
 }

@@ -21,7 +21,7 @@ const WRITE_QUORUM = {
 } satisfies Known<bucket.WriteQuorum>;
 const ATTRIBUTES = { contentType: true, metadata: true, ttlMs: true } satisfies Known<bucket.Attributes>;
 
-export const READ = { ...READ_QUORUM, ...REQUEST } satisfies Known<bucket.GetOptions>;
+export const READ = { ...READ_QUORUM, ...REQUEST, allowPartial: true } satisfies Known<bucket.GetOptions>;
 export const GET = { ...READ, raw: true } satisfies Known<bucket.GetOptions & bucket.RawOption>;
 export const KEYS = {
   ...REQUEST,

@@ -16,8 +16,6 @@ export class SessionContexts {
   readonly #contexts = new Map<string, Context>();
   readonly #bases = new Map<string, Base>();
   #basesBytes = 0;
-  /** Whether any base was evicted. */
-  hasForgotten = false;
 
   get(bucket: string, key: Uint8Array): Context | undefined {
     return this.#contexts.get(nameOf(bucket, key));
@@ -39,7 +37,6 @@ export class SessionContexts {
     for (const kept of this.#bases.keys()) {
       if (this.#basesBytes <= BASES_BYTES_MAX && this.#contexts.has(kept)) break;
       this.#dropBase(kept);
-      this.hasForgotten = true;
     }
   }
 

@@ -77,7 +77,7 @@ for (const [transport, client] of Object.entries(clients)) {
       for (const [name, options, warning] of [
         [typed, { type: "set" }, /type="counter", not "set"/],
         [typed, { type: "counter", exact: true, n: 2 }, /n=3, not 2; exact=false, not true/],
-        [typed, { requestIds: "per-caller" }, /requestIds="shared", not "per-caller"/],
+        [typed, { requestIds: "shared" }, /requestIds="per-caller", not "shared"/],
         [typed, { ttlMs: 0, collectionSeparator: "/" }, /ttlMs="60000", not "0"; collectionSeparator=null, not "\/"/],
         [merged, { resolver: "grow-only-set" }, /resolver.plugin="shopping-cart", not "grow-only-set"/],
         [merged, { validator: "cart-validator" }, /validator.plugin="", not "cart-validator"/],
@@ -151,14 +151,15 @@ for (const [transport, client] of Object.entries(clients)) {
         );
       });
 
-      test(`a ${way} checks applyIf, and ignores the options of a put`, async () => {
+      test(`a ${way} checks applyIf, refuses a context alone, and ignores onlyIf`, async () => {
         const apply = await newKey();
         await assert.rejects(apply({ applyIf: "present" }), FAILED);
         const { context } = await apply({ applyIf: "absent" });
         await assert.rejects(apply({ applyIf: "absent" }), FAILED);
         await apply({ applyIf: "unchanged", context });
         await assert.rejects(apply({ applyIf: "unchanged", context }), FAILED);
-        const forPut: rejoin.PutOptions = { onlyIf: "absent", context: "not a context!" };
+        await assert.rejects(apply({ context }), { reason: "BAD_CONDITION" });
+        const forPut: rejoin.PutOptions = { onlyIf: "absent" };
         assert.equal((await apply(forPut)).view, 3);
       });
     }

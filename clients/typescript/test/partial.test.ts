@@ -33,22 +33,26 @@ test("without its owner a key is unconfirmed, and a listing fails or is partial"
   const single = clients[0].bucket("single", grpc.text);
   for (const key of KEYS) await single.put(key, "v");
   assert.deepEqual(await drain(single.keys({ allowPartial: true })), { count: KEYS.length, isPartial: false });
-  assert.equal("isUnconfirmed" in (await single.get("missing")), false);
+  const partial = { allowPartial: true };
+  assert.equal("isUnconfirmed" in (await single.get("missing", partial)), false);
   process.kill(Number(pids.at(-1)), "SIGKILL");
-  while ((await single.batchGet(KEYS)).some((item) => !item.ok)) t.signal.throwIfAborted();
+  while ((await single.batchGet(KEYS, partial)).some((item) => !item.ok)) t.signal.throwIfAborted();
 
   for (const client of clients) {
     const bucket = client.bucket("single", grpc.text);
-    const reads = (await bucket.batchGet(KEYS)).map((item) => (item.ok ? item.result : assert.fail(item.error)));
+    const items = await bucket.batchGet(KEYS, partial);
+    const reads = items.map((item) => (item.ok ? item.result : assert.fail(item.error)));
     for (const read of reads) assert.equal(read.isUnconfirmed ?? false, read.kind === "absent");
     const hidden = KEYS.filter((_, index) => reads[index]?.isUnconfirmed);
     assert.ok(hidden[0]);
-    assert.equal((await bucket.get(hidden[0])).isUnconfirmed, true);
-    const { view, isUnconfirmed } = await client.counter("single").getDetailed(hidden[0]);
+    assert.equal((await bucket.get(hidden[0], partial)).isUnconfirmed, true);
+    const { view, isUnconfirmed } = await client.counter("single").getDetailed(hidden[0], partial);
     assert.deepEqual([view, isUnconfirmed], [0, true]);
+    const refusal = { name: "UnavailableError", reason: "NO_WHOLE_REPLICA" };
+    await assert.rejects(client.counter("single").get(hidden[0]), refusal);
 
     for (const method of ["scan", "keys"] as const) {
-      await assert.rejects(drain(bucket[method]()), { name: "UnavailableError", reason: "NO_WHOLE_REPLICA" });
+      await assert.rejects(drain(bucket[method]()), refusal);
       const rest = await drain(bucket[method]({ allowPartial: true, pageSize: 4 }));
       assert.deepEqual(rest, { count: KEYS.length - hidden.length, isPartial: true });
       const none = await drain(bucket[method]({ allowPartial: true, prefix: "missing" }));

@@ -91,6 +91,7 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
         quorum: quorum_choice(get.quorum).into(),
         with_siblings: get.siblings,
         raw: get.raw,
+        allow_partial: get.allow_partial,
         query: query.map(input::normalise_json),
     };
     let reply = connection.kv().get(connection.request(request)).await;

@@ -218,6 +218,7 @@ views! {
     pub struct SiblingView from (sibling: &proto::Sibling, names: &PluginNames) {
         dot: String,
         tombstone: bool,
+        is_withheld: bool,
         merged_by: PluginLabel = names.label(&sibling.merged_by),
         value: Option<ValueView> = sibling.value.as_ref().map(ValueView::new),
     }
@@ -261,6 +262,7 @@ impl Display for SiblingView {
         write!(f, "{}  ", self.dot)?;
         match (&self.value, self.tombstone) {
             (_, true) => f.write_str("(deleted)")?,
+            _ if self.is_withheld => f.write_str("(shown only with the role `plugin`)")?,
             (Some(value), false) => value.fmt(f)?,
             (None, false) => {}
         }

@@ -53,6 +53,7 @@ pub struct Get {
     pr: Option<u32>,
     quorum: proto::Quorum,
     is_raw: bool,
+    allows_partial: bool,
     query: Option<Bytes>,
 }
 
@@ -86,6 +87,7 @@ impl Bucket {
             pr: None,
             quorum: proto::Quorum::Unspecified,
             is_raw: false,
+            allows_partial: false,
             query: None,
         }
     }
@@ -238,6 +240,13 @@ impl Get {
         self
     }
 
+    /// Finds nothing, instead of failing with `NO_WHOLE_REPLICA`, if no owner can confirm that the key is absent. `with_details`
+    /// tells the two apart.
+    pub fn allow_partial(mut self) -> Self {
+        self.allows_partial = true;
+        self
+    }
+
     /// In a bucket that has a type: the stored state instead of its view.
     pub fn raw(mut self) -> Self {
         self.is_raw = true;
@@ -283,6 +292,7 @@ impl Get {
             pr,
             quorum,
             is_raw,
+            allows_partial,
             query,
         } = self;
         let end = bucket.end();
@@ -294,6 +304,7 @@ impl Get {
             pr,
             quorum: quorum.into(),
             raw: is_raw,
+            allow_partial: allows_partial,
             query,
             ..proto::GetRequest::default()
         };

@@ -100,24 +100,13 @@ impl Put {
             context,
         } = self;
         let key = bucket.key(&asked.key)?;
-        let has_own_context = context.is_some();
         asked.context = bucket.passed(&key, context);
         let save = save.or_else(|| bucket.remembered()?.base(&key)?.save_for(&asked));
         let end = bucket.end();
         if bucket.remembered.is_some() && bucket.is_typed(end).await {
             return Err(bucket.typed_refusal());
         }
-        let is_forgotten = !has_own_context
-            && asked.condition() == proto::Condition::Unspecified
-            && bucket
-                .remembered()
-                .is_some_and(|known| known.may_have_forgotten(&key));
-        let (mut reply, url) =
-            if is_forgotten && bucket.description(end).await.merges_edits == Some(true) {
-                put_or_save::create_only(&bucket, &key, &asked, end).await?
-            } else {
-                put_or_save::send(&bucket, &key, &asked, save.as_ref(), end).await?
-            };
+        let (mut reply, url) = put_or_save::send(&bucket, &key, &asked, save.as_ref(), end).await?;
         let zones = std::mem::take(&mut reply.zones);
         let warnings = std::mem::take(&mut reply.warnings);
         let written = Written::of_put(reply, &url);

@@ -9,7 +9,6 @@ use crate::error::Error;
 use crate::lateness::TimedMethod;
 use crate::save::as_put_reply;
 use crate::{apply, calls};
-use bytes::Bytes;
 use rejoin_core::names::Key;
 use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
@@ -42,29 +41,6 @@ pub async fn send(
         }
     }
     sent
-}
-
-/// For a key that a session may have forgotten. Adding every field to an existing document would bring back what others have
-/// removed.
-pub async fn create_only(
-    bucket: &Bucket,
-    key: &Key,
-    put: &proto::PutRequest,
-    end: Instant,
-) -> Sent {
-    let put = proto::PutRequest {
-        condition: proto::Condition::IfAbsent.into(),
-        context: Bytes::new(),
-        ..put.clone()
-    };
-    let sent = send_put(bucket, key, &put, end).await;
-    if refusal(&sent) != "CONDITION_FAILED" {
-        return sent;
-    }
-    Err(Error::Refused {
-        reason: "BASE_REQUIRED".to_owned(),
-        message: "the session does not remember this document; get it again".to_owned(),
-    })
 }
 
 async fn send_put(bucket: &Bucket, key: &Key, put: &proto::PutRequest, end: Instant) -> Sent {

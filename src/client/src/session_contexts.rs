@@ -27,7 +27,6 @@ pub struct SessionContexts {
     /// By the touch of their key.
     bases: BTreeMap<u64, SaveBase>,
     bases_bytes: usize,
-    has_forgotten: bool,
 }
 
 #[derive(Debug)]
@@ -81,7 +80,7 @@ impl SessionContexts {
             && let Some((touch, oldest)) = self.order.pop_first()
         {
             self.contexts.remove(&oldest);
-            self.has_forgotten |= self.drop_base(touch);
+            self.drop_base(touch);
         }
     }
 
@@ -98,7 +97,7 @@ impl SessionContexts {
         while self.bases_bytes > BASES_BYTES_MAX
             && let Some(&oldest) = self.bases.keys().next()
         {
-            self.has_forgotten |= self.drop_base(oldest);
+            self.drop_base(oldest);
         }
     }
 
@@ -106,15 +105,9 @@ impl SessionContexts {
         self.bases.get(&self.contexts.get(key)?.touch)
     }
 
-    /// Whether the key's documents may have been evicted.
-    pub fn may_have_forgotten(&self, key: &Key) -> bool {
-        self.has_forgotten && self.base(key).is_none()
-    }
-
-    fn drop_base(&mut self, touch: u64) -> bool {
+    fn drop_base(&mut self, touch: u64) {
         let base = self.bases.remove(&touch);
         self.bases_bytes -= base.as_ref().map_or(0, SaveBase::size_bytes);
-        base.is_some()
     }
 }
 

@@ -62,7 +62,7 @@ pub struct DetailedRead {
     pub read: Read,
     /// Empty in a cluster without zones.
     pub zones: Vec<String>,
-    /// Nothing was found, but no owner with the whole partition answered, so the key may exist.
+    /// Nothing was found, but no owner with the whole partition answered, so the key may exist. Only with `allow_partial`.
     pub is_unconfirmed: bool,
 }
 

@@ -83,7 +83,7 @@ reasons! {
         NotStored = "NOT_STORED", [Unavailable], [NotStored], "The write could not begin, usually because too few replicas are reachable, or because its deadline passed while it waited at the node.", "Retry, or lower `w` or `pw`.";
         TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
         TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], "Fewer than PR primaries answered a read.", "Retry, or lower `pr`.";
-        NoWholeReplica = "NO_WHOLE_REPLICA", [Unavailable], [NotStored], "No owner with the whole partition answered, so keys may exist that cannot be seen.", "Start the nodes that are down, or wait for their refill. A scan or listing can set `allow_partial`.";
+        NoWholeReplica = "NO_WHOLE_REPLICA", [Unavailable], [NotStored], "No owner with the whole partition answered, so keys may exist that cannot be seen.", "Start the nodes that are down, or wait for their refill. A get, scan or listing can set `allow_partial`.";
         FirstPrimaryUnreachable = "FIRST_PRIMARY_UNREACHABLE", [Unavailable], [NotStored], "The write requires the key's first primary, which is unreachable.", "Retry when it is back, or let another node coordinate.";
         Deadline = "DEADLINE", [DeadlineExceeded], [NotStored, Unknown], "The deadline passed.", "Allow more time. Retry according to the outcome.";
         Overloaded = "OVERLOADED", [ResourceExhausted], [NotStored], "The node, the connection or the replicas have too many requests.", "Retry after a pause, or at another node.";
@@ -112,7 +112,7 @@ reasons! {
         TokenReused = "TOKEN_REUSED", [InvalidArgument], [NotStored, Unknown], "The write token was already used for a different write to this key.", "Use a new token for each write, and repeat the write unchanged.";
         TypeFailed = "TYPE_FAILED", [FailedPrecondition], [NotStored], "The plugin of the bucket's type failed on this input, or is paused.", "See [failed plugin calls](#failed-plugin-calls).";
         WriteConflict = "WRITE_CONFLICT", [Aborted], [NotStored], "The bucket's validator has the level `stored`, and the write would leave siblings, or remove only some. Or a list's rule has changed, and the save has missed a change of that list.", "Get the key, and write with the new context.";
-        BaseRequired = "BASE_REQUIRED", [Aborted], [NotStored], "The bucket merges edits, and the key has changed since the put's context, so the node cannot tell what the put has changed.", "Send a save with `from` and `to`.";
+        BaseRequired = "BASE_REQUIRED", [Aborted], [NotStored], "The bucket merges edits, and the write lacks the context or the `from` of the stored document, so the node cannot tell what it has changed.", "Send a save with `from` and `to`, or replace the document with the condition if-present.";
         DocumentGone = "DOCUMENT_GONE", [Aborted], [NotStored], "The document that the save started from was deleted, has expired, was replaced by an import, or is newer than a restored backup.", "Get the key again, or save without `from` to create it anew.";
         KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The write would make the key's state too large. In an exact bucket every operation adds to it.", "Remove something, or continue under another key.";
         ObjectTooLarge = "OBJECT_TOO_LARGE", [ResourceExhausted], [NotStored], "The key's siblings would exceed their limit, 48 MiB in total.", "Get the key, and put one value with its context.";
@@ -123,7 +123,7 @@ reasons! {
         BadAck = "BAD_ACK", [InvalidArgument], [NotStored], "`ack` has an unknown value.", "Use durable or buffered.";
         NotDurable = "NOT_DURABLE", [InvalidArgument], [NotStored], "The node keeps its data in memory only, or does not run on Linux.", "Ask for buffered, without `dw`.";
         BadTtl = "BAD_TTL", [InvalidArgument], [NotStored], "The time to live is over ten years.", "Shorten it, or use 0 for no expiry.";
-        BadCondition = "BAD_CONDITION", [InvalidArgument], [NotStored], "The condition has an unknown value, or a delete has if-absent.", "Use if-absent, if-context or if-present.";
+        BadCondition = "BAD_CONDITION", [InvalidArgument], [NotStored], "The condition has an unknown value, a delete has if-absent, or an operation of a type has a context without if-context.", "Use if-absent, if-context or if-present.";
         BadRequestId = "BAD_REQUEST_ID", [InvalidArgument], [NotStored], "The request id has more than 128 bytes.", "Shorten it.";
         BadWriteToken = "BAD_WRITE_TOKEN", [InvalidArgument], [NotStored], "The write token is malformed.", "Pass it as the node issued it.";
         BadPrefix = "BAD_PREFIX", [InvalidArgument], [NotStored], "A prefix or a bound is longer than a key can be, or a scan's `start` is greater than its `end`.", "Shorten it, or swap the bounds.";
@@ -171,9 +171,9 @@ reasons! {
         BadJson = "BAD_JSON", [InvalidArgument], [NotStored], "The JSON does not fit the request.", "Fix the field that the message names.";
         BadBytes = "BAD_BYTES", [InvalidArgument], [NotStored], "A key or value is missing, is given twice, or is not valid base64.", "Give either `key` or `key_base64`; the same for `value`.";
         BadQuery = "BAD_QUERY", [InvalidArgument], [NotStored], "A query parameter is unknown or malformed.", "Fix the parameter.";
-        BadHeader = "BAD_HEADER", [InvalidArgument], [NotStored], "A header is malformed.", "Fix the header that the message names.";
+        BadHeader = "BAD_HEADER", [InvalidArgument], [NotStored], "A header is malformed, or would have no effect on this request.", "Fix the header that the message names.";
         LengthRequired = "LENGTH_REQUIRED", [InvalidArgument], [NotStored], "An upload has no `Content-Length`.", "Send the file with its length.";
-        UnsupportedBody = "UNSUPPORTED_BODY", [InvalidArgument], [NotStored], "The body is compressed or otherwise encoded, or is in a patch format.", "Send the plain value or operation.";
+        UnsupportedBody = "UNSUPPORTED_BODY", [InvalidArgument], [NotStored], "The body is compressed or otherwise encoded, is in a patch format, or comes with a request that takes none.", "Send the plain value or operation.";
         ForeignOrigin = "FOREIGN_ORIGIN", [PermissionDenied], [NotStored], "The request comes from a web page that is not allowed.", "Add its origin to [`cors_origins`](http.md#browsers).";
         ForeignHost = "FOREIGN_HOST", [PermissionDenied], [NotStored], "A node without TLS and tokens was addressed by an unknown host name.", "Use its address, or add the origin to `cors_origins`.";
     }

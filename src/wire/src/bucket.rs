@@ -120,8 +120,8 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
         generation: defaults.generation,
         collection_separator: Separator::optional(&properties.collection_separator)?,
         has_caller_ids: match properties.request_ids.as_str() {
-            "" | SHARED_IDS => false,
-            CALLER_IDS => true,
+            SHARED_IDS => false,
+            "" | CALLER_IDS => true,
             _ => return Err(PropertiesDecodeError::RequestIds),
         },
         data_type: decode_type(&properties)?,

@@ -60,7 +60,7 @@ pub fn decode_get(request: proto::GetRequest) -> Decoded<GetRequest> {
             r: number("r", request.r)?,
             pr: number("pr", request.pr)?,
             quorum: decode_quorum(request.quorum)?,
-            ..ReadOptions::default()
+            allows_partial: request.allow_partial,
         },
     })
 }
@@ -312,6 +312,7 @@ pub fn encode_sibling(dot: String, version: Version) -> proto::Sibling {
             .map(|digest| digest.to_string())
             .unwrap_or_default(),
         value: Some(encode_value(version)),
+        is_withheld: false,
     }
 }
 

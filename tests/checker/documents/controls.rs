@@ -30,7 +30,6 @@ fn stored(from: u64, counter: u64) -> Entry {
     let fate = Fate::Stored {
         dot: format!("a:{counter}"),
         is_replayed: false,
-        is_warned: false,
     };
     put(from, fate, Health::Quiet)
 }

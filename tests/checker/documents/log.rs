@@ -54,7 +54,6 @@ pub enum Fate {
     Stored {
         dot: String,
         is_replayed: bool,
-        is_warned: bool,
     },
     Unknown,
     Gone,

@@ -30,7 +30,7 @@ struct Replay<'l> {
     history: History,
     numbers: BTreeMap<&'l str, usize>,
     acknowledged: Saves,
-    /// Their values need not be kept: they were warned of, or may have expired.
+    /// Their values need not be kept: they may have expired.
     excused: Saves,
     expiries: Saves,
 }
@@ -145,17 +145,13 @@ impl<'l> Replay<'l> {
         let from = &write.from;
         let is_new = from.documents.is_empty();
         let compares = write.condition == Some(Condition::Unchanged) || write.is_put && !is_new;
-        let is_occupied =
-            write.condition == Some(Condition::Absent) && !settled.documents.is_empty();
+        let is_blind_put = write.is_put && is_new;
+        let is_occupied = (write.condition == Some(Condition::Absent) || is_blind_put)
+            && !settled.documents.is_empty();
         let is_justified = match fate {
-            Fate::Stored {
-                dot,
-                is_replayed,
-                is_warned,
-            } => {
+            Fate::Stored { dot, is_replayed } => {
                 let save = self.save(dot);
                 self.acknowledged.insert(save);
-                self.excused.extend(is_warned.then_some(save));
                 let is_gone = !is_new && write.to.is_some() && settled.documents.is_empty();
                 let has_changed = compares
                     && from.documents != settled.documents

@@ -32,7 +32,7 @@ async fn what_cannot_work_is_refused_by_name() {
         ),
         ("plugin unmerge lists", "no `unmerge`"),
         ("put lists k {} --ttl 1h", "expiry"),
-        ("put lists k [1]", "object"),
+        ("put lists new [1]", "object"),
     ] {
         assert_fails(&harness, line, why).await;
     }
@@ -52,6 +52,19 @@ async fn what_cannot_work_is_refused_by_name() {
     list.send("PUT", &[("rejoin-context", &first.context)], "{}")
         .await
         .is_problem(409, "BASE_REQUIRED");
+    // Each would bring back what was removed.
+    let stale = first.value.to_string();
+    list.send("PUT", &[], &stale)
+        .await
+        .is_problem(409, "BASE_REQUIRED");
+    let without_from = json!({"to": first.value}).to_string();
+    list.send(
+        "PATCH",
+        &[("rejoin-context", &first.context)],
+        &without_from,
+    )
+    .await
+    .is_problem(409, "BASE_REQUIRED");
     assert_eq!(list.get().await.value, json!({}));
     assert_eq!(
         printed(&harness, "bucket describe lists").await[0]["edits"],
@@ -85,12 +98,10 @@ async fn save_works_with_a_tag_in_a_batch_and_at_full_size() {
         reply.to_string().contains("/milk have no effect"),
         "{reply}"
     );
-    let preview =
-        printed(&harness, r#"put lists k {"tea":1} --dry-run"#).await[0]["merged"].to_string();
-    assert!(
-        preview.contains("jam") && preview.contains("tea"),
-        "{preview}"
-    );
+    let tea = r#"put lists k {"tea":1} --dry-run"#;
+    assert_fails(&harness, tea, "without its context").await;
+    let preview = printed(&harness, &format!("{tea} --if-present")).await;
+    assert_eq!(preview[0]["siblings"], 1, "{preview:?}");
     let mut read = list.get().await;
     assert_eq!(read.value, json!({"jam": 1}));
     for letter in ["a", "b"] {

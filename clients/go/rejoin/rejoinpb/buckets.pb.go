@@ -258,7 +258,7 @@ type Properties struct {
 	// `anna/7` of the bucket `feed` both have the token 4078a997374d43f06a85ebacaa41145d. A request to any other node succeeds too.
 	CollectionSeparator string `protobuf:"bytes,39,opt,name=collection_separator,json=collectionSeparator,proto3" json:"collection_separator,omitempty"`
 	// `shared`: all callers draw on one set of request ids, so one can retry what another has sent. `per-caller`: each caller's name
-	// has ids of its own. Fixed when the bucket is created; default `shared`.
+	// has ids of its own. Fixed when the bucket is created; default `per-caller`.
 	RequestIds string `protobuf:"bytes,43,opt,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`
 	// Replicas of each key in every zone, nine in all at most; 0 or none: `n` in the whole cluster. When it is set, `n` reports the
 	// same number. Every member needs a zone. See docs/zones.md.

@@ -71,8 +71,8 @@ type ClusterClient interface {
 	Transfers(ctx context.Context, in *TransfersRequest, opts ...grpc.CallOption) (*TransfersResponse, error)
 	// Reports the progress of tombstone garbage collection, and optionally starts a scan.
 	Reap(ctx context.Context, in *ReapRequest, opts ...grpc.CallOption) (*ReapResponse, error)
-	// Explains a read: the key's replicas, the data on each, and the policy's current result. Needs version 4 of the protocol
-	// between nodes on all participating nodes.
+	// Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
+	// log, are shown only to a caller who also has the role `plugin`.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
 	// Reports the queried node's scrub, which reads all stored data, and optionally starts one.
 	Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error)
@@ -269,8 +269,8 @@ type ClusterServer interface {
 	Transfers(context.Context, *TransfersRequest) (*TransfersResponse, error)
 	// Reports the progress of tombstone garbage collection, and optionally starts a scan.
 	Reap(context.Context, *ReapRequest) (*ReapResponse, error)
-	// Explains a read: the key's replicas, the data on each, and the policy's current result. Needs version 4 of the protocol
-	// between nodes on all participating nodes.
+	// Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
+	// log, are shown only to a caller who also has the role `plugin`.
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
 	// Reports the queried node's scrub, which reads all stored data, and optionally starts one.
 	Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error)

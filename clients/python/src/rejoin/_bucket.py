@@ -99,6 +99,7 @@ class Bucket:
         quorum: Quorum | None = None,
         raw: bool = False,
         query: Mapping[str, Any] | str | bytes | None = None,
+        allow_partial: bool = False,
         timeout: float | None = None,
     ) -> Read:
         """The value of a key, or its siblings, with the context for a put that follows.
@@ -106,8 +107,19 @@ class Bucket:
         `r` and `pr` override the bucket's quorums. In a bucket that has a type the value is a view, unless `raw` asks
         for the stored state, or `query` for the type's answer to it. With `quorum="local"`, only the replicas in the
         zone of the queried node count.
+
+        It fails with `NO_WHOLE_REPLICA` if it finds nothing, and no owner can confirm that the key is absent. With
+        `allow_partial` it sets `is_unconfirmed` instead.
         """
-        request = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr, raw=raw, quorum=as_quorum(quorum))
+        request = kv_pb2.GetRequest(
+            bucket=self.name,
+            key=as_bytes(key),
+            r=r,
+            pr=pr,
+            raw=raw,
+            quorum=as_quorum(quorum),
+            allow_partial=allow_partial,
+        )
         if query is not None:
             request.query = as_document(query)
         return Read._of(await self._get(request, timeout))
@@ -164,22 +176,12 @@ class Bucket:
         if self._is_session and await self._descriptions.is_typed(self.name, deadline):
             raise self._typed_refusal()
         if self._is_session:
-            return await self._put_in_session(request, options.get("context") is not None, deadline)
+            return await self._put_in_session(request, deadline)
         return await self._put(request, deadline)
 
-    async def _put_in_session(self, request: kv_pb2.PutRequest, has_own_context: bool, deadline: float) -> Written:
+    async def _put_in_session(self, request: kv_pb2.PutRequest, deadline: float) -> Written:
         base = self._contexts.base(self.name, request.key)
-        may_be_forgotten = self._contexts.has_forgotten and not (base or has_own_context or request.condition)
-        if not (may_be_forgotten and (await self._descriptions.get(self.name, deadline)).merges_edits):
-            return await self._put_or_save(request, base.save_for(request) if base else None, deadline)
-        # Adding every field to an existing document would bring back what others have removed.
-        request.condition, request.context = kv_pb2.CONDITION_IF_ABSENT, b""
-        try:
-            return await self._put(request, deadline)
-        except RefusedError as error:
-            if error.reason != "CONDITION_FAILED":
-                raise
-            raise RefusedError("the session does not remember this document; get it again", "BASE_REQUIRED") from None
+        return await self._put_or_save(request, base.save_for(request) if base else None, deadline)
 
     async def _put_or_save(self, put: kv_pb2.PutRequest, save: kv_pb2.ApplyRequest | None, deadline: float) -> Written:
         """Sends the one that suits the bucket, and the other if a refusal shows that its description was wrong."""
@@ -453,7 +455,12 @@ class Bucket:
         return _changes.pages(self._cluster, request, timeout)
 
     async def batch_get(
-        self, keys: Iterable[str | bytes], *, quorum: Quorum | None = None, timeout: float | None = None
+        self,
+        keys: Iterable[str | bytes],
+        *,
+        quorum: Quorum | None = None,
+        allow_partial: bool = False,
+        timeout: float | None = None,
     ) -> list[Read | RejoinError]:
         """Many gets over one stream: a result or an error for each key, in order. `timeout` is per 256 keys."""
 
@@ -461,7 +468,12 @@ class Bucket:
             self._on_read(request.key, reply)
             return Read._of(reply)
 
-        requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum)) for key in keys]
+        requests = [
+            kv_pb2.GetRequest(
+                bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum), allow_partial=allow_partial
+            )
+            for key in keys
+        ]
         return await _batch.read(self._cluster, _stream("BatchGet", answer), (self.name, "BatchGet"), requests, timeout)
 
     async def batch_put(self, items: Iterable[Item], **options: Unpack[WriteOptions]) -> list[Written | RejoinError]:
@@ -477,25 +489,22 @@ class Bucket:
 
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
-        items = list(items)
         requests = [self._put_request(item.key, item.value, shared | item_fields(item)) for item in items]
         if self._is_session and await self._descriptions.is_typed(self.name, self._deadline(timeout)):
             return [self._typed_refusal() for _ in requests]
         if self._is_session and (await self._descriptions.get(self.name, self._deadline(timeout))).merges_edits:
-            return await self._save_each(items, requests, timeout)
+            return await self._save_each(requests, timeout)
         return await self._write_batch("BatchPut", requests, answer, timeout)
 
-    async def _save_each(
-        self, items: list[Item], requests: list[kv_pb2.PutRequest], timeout: float | None
-    ) -> list[Written | RejoinError]:
-        async def save(item: Item, request: kv_pb2.PutRequest) -> Written | RejoinError:
+    async def _save_each(self, requests: list[kv_pb2.PutRequest], timeout: float | None) -> list[Written | RejoinError]:
+        async def save(request: kv_pb2.PutRequest) -> Written | RejoinError:
             try:
-                return await self._put_in_session(request, item.context is not None, self._deadline(timeout))
+                return await self._put_in_session(request, self._deadline(timeout))
             except RejoinError as error:
                 return error
 
         results: list[Written | RejoinError] = []
-        saves = map(save, items, requests)
+        saves = map(save, requests)
         while part := list(itertools.islice(saves, BATCH_SAVES_MAX)):
             results += await asyncio.gather(*part)
         return results

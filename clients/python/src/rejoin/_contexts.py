@@ -21,7 +21,6 @@ class Contexts:
         self._contexts: OrderedDict[tuple[str, bytes], bytes] = OrderedDict()
         self._bases: OrderedDict[tuple[str, bytes], Base] = OrderedDict()
         self._bases_bytes = 0
-        self.has_forgotten = False
 
     def get(self, bucket: str, key: bytes) -> bytes:
         return self._contexts.get((bucket, key), b"")
@@ -38,11 +37,10 @@ class Contexts:
         self._contexts[bucket, key] = context
         self._contexts.move_to_end((bucket, key))
         if len(self._contexts) > self._capacity:
-            self.has_forgotten |= self._drop_base(self._contexts.popitem(last=False)[0])
+            self._drop_base(self._contexts.popitem(last=False)[0])
         while self._bases_bytes > BASES_BYTES_MAX:
-            self.has_forgotten |= self._drop_base(next(iter(self._bases)))
+            self._drop_base(next(iter(self._bases)))
 
-    def _drop_base(self, name: tuple[str, bytes]) -> bool:
+    def _drop_base(self, name: tuple[str, bytes]) -> None:
         if base := self._bases.pop(name, None):
             self._bases_bytes -= base.size_bytes
-        return base is not None

@@ -32,10 +32,16 @@ class Handle(Generic[View]):
         return (await self.get_detailed(key, r=r, quorum=quorum, timeout=timeout)).view
 
     async def get_detailed(
-        self, key: str | bytes, *, r: int | None = None, quorum: Quorum | None = None, timeout: float | None = None
+        self,
+        key: str | bytes,
+        *,
+        r: int | None = None,
+        quorum: Quorum | None = None,
+        allow_partial: bool = False,
+        timeout: float | None = None,
     ) -> ReadView[View]:
-        """As `get`, with the rest of the answer: `is_unconfirmed`, and the context for a condition."""
-        read = await self.bucket.get(key, r=r, quorum=quorum, timeout=timeout)
+        """As `get`, with the context for a condition. `allow_partial` is as in `Bucket.get`."""
+        read = await self.bucket.get(key, r=r, quorum=quorum, allow_partial=allow_partial, timeout=timeout)
         return ReadView(self._view_of(read), read.context, read.zones, read.is_unconfirmed)
 
     async def query(

@@ -46,7 +46,7 @@ pub struct CreateBucket {
     /// Store keys together if they are equal up to this text, so that a scan of them is fast. Cannot be changed later.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub collection_separator: Option<String>,
-    /// Whether all callers share their request ids, or each has its own [default: shared]. Cannot be changed later.
+    /// Whether all callers share their request ids, or each has its own [default: per-caller]. Cannot be changed later.
     #[arg(long, value_name = "SCOPE", value_parser = [SHARED_IDS, CALLER_IDS])]
     pub request_ids: Option<String>,
     #[command(flatten)]

@@ -220,6 +220,9 @@ pub struct GetArgs {
     /// Which replicas count towards R; overrides the bucket's setting.
     #[arg(long)]
     pub quorum: Option<QuorumChoice>,
+    /// Report "not found", instead of failing, even if no owner can confirm that the key is absent.
+    #[arg(long)]
+    pub allow_partial: bool,
     /// Also show every stored version, before any policy is applied.
     #[arg(long)]
     pub siblings: bool,

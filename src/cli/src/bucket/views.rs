@@ -346,7 +346,7 @@ impl PropertiesView {
                 "request-ids",
                 self.request_ids
                     .clone()
-                    .filter(|ids| ids != rejoin_wire::bucket::SHARED_IDS),
+                    .filter(|ids| ids != rejoin_wire::bucket::CALLER_IDS),
             ),
             ("n", text(&self.n)),
             (

@@ -90,6 +90,8 @@ async fn is_missing(record: &BackupRecord, member: Option<&Connection>) -> anyho
         bucket: key.bucket().to_string(),
         key: key.bytes().clone(),
         with_siblings: true,
+        // A key that the cluster cannot show counts as missing.
+        allow_partial: true,
         ..proto::GetRequest::default()
     });
     let found = match member.kv().get(request).await {

@@ -6,7 +6,6 @@ use super::file::BucketEntry;
 use super::rules::{NamedRule, RuleBook};
 use crate::bucket::settings_of;
 use crate::failure::FailureKind;
-use rejoin_core::bucket::Properties;
 use rejoin_core::names::Digest;
 use rejoin_server::plugins::shipped::{ShippedBuild, ShippedPlugin};
 use rejoin_wire::bucket::{decode, encode};
@@ -58,11 +57,18 @@ impl BucketPlan {
         means: ClusterMeans,
     ) -> anyhow::Result<Self> {
         let current = found.as_ref().and_then(|found| found.properties.clone());
-        let current = current.unwrap_or_else(|| encode(&Properties::default()));
+        let current = match current {
+            Some(current) => current,
+            None => encode(&decode(proto::Properties::default())?),
+        };
         let (rules, is_shared) = find_rules(entry, &current, book).await?;
         let mut asked = ask(entry, &rules, is_shared, &current)?;
         if found.is_some() {
             keep_lowered_defaults(&mut asked, &current, means);
+            // It is fixed, so a bucket keeps the default that it was created with.
+            if asked.request_ids.is_empty() {
+                asked.request_ids.clone_from(&current.request_ids);
+            }
         }
         let decoded = decode(asked.clone()).map_err(|error| FailureKind::Refused.error(error))?;
         let mut plan = Self {

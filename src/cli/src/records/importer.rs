@@ -281,9 +281,14 @@ impl Importer<'_> {
                 warnings.extend(self.preview(&request).await?.warnings);
                 continue;
             }
-            let reply = self.write(&record.key, &request).await;
-            let reply = reply.map_err(|status| after_siblings(status, index))?;
-            warnings.extend(reply.warnings);
+            let written = if index > 0 && self.properties.edits() {
+                let reply = self.write(&record.key, &addition(request)).await;
+                reply.map(|reply| reply.warnings)
+            } else {
+                let reply = self.write(&record.key, &request).await;
+                reply.map(|reply| reply.warnings)
+            };
+            warnings.extend(written.map_err(|status| after_siblings(status, index))?);
         }
         Ok(if is_news {
             RecordOutcome::Stored { warnings }
@@ -445,6 +450,20 @@ impl Importer<'_> {
             self.pool.call(&request.key, request).await
         })
         .await
+    }
+}
+
+/// The save that adds every field of a further sibling to its document.
+fn addition(put: proto::PutRequest) -> proto::ApplyRequest {
+    let options = put.options();
+    proto::ApplyRequest {
+        bucket: put.bucket,
+        key: put.key,
+        operation: [br#"{"to":"#, &put.value[..], b"}"].concat().into(),
+        request_id: put.request_id,
+        ttl_ms: put.ttl_ms,
+        omit_value: true,
+        ..proto::ApplyRequest::default().with_options(options)
     }
 }
 

@@ -15,7 +15,7 @@ pub enum QuorumState {
 /// What a read is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadKind {
-    /// A client's get, which may end unconfirmed.
+    /// A client's get, which needs no replica with the whole partition if it finds a value.
     #[default]
     Key,
     /// The same for a write. Other zones do not make up its numbers, because they would not acknowledge it either.

@@ -37,7 +37,7 @@ pub struct ReadOptions {
     pub pr: Option<u8>,
     /// Which replicas count, in place of the bucket's setting.
     pub quorum: Option<QuorumScope>,
-    /// A scan or a listing goes on without the partitions that lack their quorum.
+    /// A scan or a listing goes on without the partitions that lack their quorum, and a get may end unconfirmed.
     pub allows_partial: bool,
 }
 
@@ -320,7 +320,7 @@ pub struct GetReply {
     pub primaries_answered: usize,
     /// The zones that answered, in ascending order.
     pub zones: Vec<String>,
-    /// There is no value, and no replica with the whole partition has confirmed that.
+    /// There is no value, and no replica with the whole partition has confirmed that. Only with `allows_partial`.
     pub is_unconfirmed: bool,
 }
 
@@ -572,7 +572,7 @@ impl From<GetError> for PutError {
             _ => Rejection::TooFewReplicas,
         };
         kind.error(format!(
-            "nothing was stored, because the key could not be read for its condition or its validator: {error}"
+            "nothing was stored, because the key could not be read for its condition, its validator or its deletion: {error}"
         ))
     }
 }

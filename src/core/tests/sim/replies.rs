@@ -30,7 +30,7 @@ impl World {
                 reply.context = widened(&reply.context);
             }
             if self.slips.is_judging && reply.versions.is_empty() {
-                self.check_not_denied(pending.key, reply.is_unconfirmed);
+                self.on_denied(pending.key);
             }
             self.check_view((pending.node, pending.key), &reply);
             let key = pending.key;

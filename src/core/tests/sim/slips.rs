@@ -412,15 +412,11 @@ impl World {
         }
     }
 
-    pub fn check_not_denied(&mut self, key: usize, is_unconfirmed: bool) {
-        if is_unconfirmed {
-            self.slips.note("gets marked unconfirmed");
-        } else {
-            self.history.accuse(
-                Check::Missed,
-                format!("a get confirmed that key {key} is absent"),
-            );
-        }
+    pub fn on_denied(&mut self, key: usize) {
+        self.history.accuse(
+            Check::Missed,
+            format!("a get said that key {key} is absent"),
+        );
     }
 
     /// Lets the cluster come to rest, and then looks in it for every acknowledged write that some disk had.

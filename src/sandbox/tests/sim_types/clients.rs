@@ -108,7 +108,7 @@ impl Clients {
         };
         match outcome {
             Got(Ok(reply)) => {
-                let is_denied = reply.versions.is_empty() && !reply.is_unconfirmed;
+                let is_denied = reply.versions.is_empty();
                 (
                     read(reply.versions, reply.primaries_answered > 0 || is_denied),
                     Some(reply.context),

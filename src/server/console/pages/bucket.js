@@ -140,7 +140,7 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
     "Properties",
     facts([
       properties.type && ["Type", [code(properties.type), properties.exact && ", exact"]],
-      properties.request_ids === "per-caller" && ["Request ids", "Per caller"],
+      properties.request_ids === "shared" && ["Request ids", "Shared by all callers"],
       properties.collection_separator && ["Collection separator", code(properties.collection_separator)],
       ["N / R / W", `${n}${properties.replicas_per_zone > 0 ? " per zone" : ""} / ${r} / ${w}`],
       properties.replicas_per_zone > 0 && ["Quorum", enumText(properties.quorum, "QUORUM_")],

@@ -34,7 +34,7 @@ const RECHECK_PAUSE_MS = 1_000;
 /** Returns the `element`, and `onChange`, to be called when the key may have changed. */
 export function conflictView(params, signal) {
   const target = { bucket: params.bucket, key: keyOfText(params.key) };
-  const get = () => call("Kv/Get", { ...target, with_siblings: true }, { signal });
+  const get = () => call("Kv/Get", { ...target, with_siblings: true, allow_partial: true }, { signal });
   const staleness = h("div", { role: "status" });
   const body = h("div", { class: "stack" });
   /** A promise of the `GetResponse` on the screen, or of undefined if the get failed. */

@@ -45,9 +45,9 @@ export function historyView(reply) {
     answer &&
     conflicts.length + removed.length === 0 &&
     (answer.resolved?.resolution === "RESOLUTION_MERGED" || currentMerge(answer, replicas));
-  const versions = (answer?.siblings ?? []).map(({ dot, tombstone, value }) => [
+  const versions = (answer?.siblings ?? []).map(({ dot, tombstone, is_withheld, value }) => [
     code(dot),
-    tombstone ? "delete" : size(atob(value?.value ?? "").length),
+    tombstone ? "delete" : is_withheld ? "withheld" : size(atob(value?.value ?? "").length),
     Number(value?.written_at_ms) > 0 && time(value.written_at_ms),
   ]);
   const current = isMerged

@@ -31,7 +31,7 @@ export function keyView(address, signal, onWritten) {
   const value = h("section", { class: "stack current", "aria-label": "Value" });
   const history = h("div", { class: "stack" });
   const read = coalesce(signal, READ_PAUSE_MS, async () => {
-    const get = call("Kv/Get", { ...target, with_siblings: true }, { signal });
+    const get = call("Kv/Get", { ...target, with_siblings: true, allow_partial: true }, { signal });
     patch(value, await get.then((found) => currentView(address, found, onWritten), problemNotice));
     const explain = call("Cluster/Explain", target, { signal });
     patch(history, await explain.then((reply) => [historyView(reply), replicasView(reply)], problemNotice));

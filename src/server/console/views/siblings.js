@@ -121,10 +121,10 @@ function valueCard({ title, sibling, value, markOf, footer }) {
       "div",
       { class: "value-title" },
       h("strong", {}, title),
-      !sibling.tombstone && h("small", {}, `${value.format}, ${size(bytes)}`),
+      !sibling.tombstone && !sibling.is_withheld && h("small", {}, `${value.format}, ${size(bytes)}`),
     ),
-    sibling.tombstone
-      ? h("p", { class: "lines muted" }, "Deleted: no value")
+    sibling.tombstone || sibling.is_withheld
+      ? h("p", { class: "lines muted" }, sibling.tombstone ? "Deleted: no value" : "Shown only with the role plugin")
       : h("div", { class: "lines" }, lineViews(value.lines, markOf)),
     h("div", {}, h("div", { class: "value-details" }, details), footer && row(footer)),
   );

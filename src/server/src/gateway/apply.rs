@@ -6,7 +6,7 @@ use super::body::BodyReader;
 use super::call::{Answered, GrpcCall};
 use super::entity_tag::Representation;
 use super::headers;
-use super::json::{self, ApplyJson, RESULT_JSON, decode_context, encode_token};
+use super::json::{self, ApplyJson, RESULT_JSON, encode_token};
 use super::keys::{self, WriteQuery};
 use super::preconditions::Preconditions;
 use super::prefer;
@@ -79,20 +79,11 @@ pub async fn apply(
     body: BodyReader,
 ) -> Result<Response, Problem> {
     check_content_type(&asked)?;
-    // Without the headers, because only a save may fail over its `Rejoin-Context`.
-    let mut guard = Preconditions::new(&asked, &addressed)
+    let guard = Preconditions::new(&asked, &addressed)
         .with_quorum(query.quorum)
-        .for_put(&mut call, &HeaderMap::new(), &addressed)
+        .for_operation(&mut call, &asked, &addressed)
         .await
         .map_err(|error| write_token::unsettled(&asked, error))?;
-    let has_tag = !guard.context.is_empty();
-    if let Some(text) = asked.get(headers::CONTEXT).filter(|_| !has_tag) {
-        let decoded = text
-            .to_str()
-            .ok()
-            .and_then(|text| decode_context(text).ok());
-        guard.context = decoded.unwrap_or_else(|| Bytes::copy_from_slice(text.as_bytes()));
-    }
     let is_minimal = prefer::is_minimal(&asked);
     let request = proto::ApplyRequest {
         bucket: addressed.bucket.clone(),
@@ -148,12 +139,6 @@ pub async fn apply(
             &mut headers,
             "rejoin-siblings",
             &applied.siblings.to_string(),
-        );
-    }
-    if asked.contains_key(headers::CONTEXT) && (has_tag || !applied.is_save) {
-        headers::add_warnings(
-            &mut headers,
-            &["the header `rejoin-context` was ignored".to_owned()],
         );
     }
     headers::add_zones(&mut headers, &applied.zones);

@@ -31,7 +31,6 @@ use utoipa::ToSchema;
 /// A line of a batch.
 trait RequestLine: DeserializeOwned + 'static {
     const METHOD: &'static str;
-    const IS_WRITE: bool;
     type Request: Message + 'static;
     type Reply: BatchReply;
 
@@ -56,6 +55,9 @@ struct GetLine {
     query: Option<Box<RawValue>>,
     /// A query that is not JSON.
     query_base64: Option<String>,
+    /// Answer with `is_unconfirmed`, instead of failing, if no owner can confirm that the key is absent.
+    #[serde(default)]
+    allow_partial: bool,
 }
 
 with_write_options! {
@@ -186,7 +188,7 @@ async fn run<L: RequestLine>(
     let numbers = LineNumbers::default();
     let taken = numbers.clone();
     let is_streamed = body.length().is_none();
-    let is_minimal = L::IS_WRITE && prefer::is_minimal(&asked);
+    let is_minimal = L::Reply::IS_WRITE && prefer::is_minimal(&asked);
     let requests = body.lines().enumerate().map(move |(index, line)| {
         let line = line?;
         let request = parse::<L>(&line, &bucket, is_minimal)?;
@@ -215,7 +217,6 @@ fn parse<L: RequestLine>(
 
 impl RequestLine for GetLine {
     const METHOD: &'static str = "Kv/BatchGet";
-    const IS_WRITE: bool = false;
     type Request = proto::GetRequest;
     type Reply = proto::BatchGetResponse;
 
@@ -229,6 +230,7 @@ impl RequestLine for GetLine {
             quorum: quorum_number(self.quorum),
             with_siblings: false,
             raw: self.raw,
+            allow_partial: self.allow_partial,
             query: decode_bytes("query", query, self.query_base64)?,
         })
     }
@@ -236,7 +238,6 @@ impl RequestLine for GetLine {
 
 impl RequestLine for PutLine {
     const METHOD: &'static str = "Kv/BatchPut";
-    const IS_WRITE: bool = true;
     type Request = proto::PutRequest;
     type Reply = proto::BatchPutResponse;
 
@@ -260,7 +261,6 @@ impl RequestLine for PutLine {
 
 impl RequestLine for ApplyLine {
     const METHOD: &'static str = "Kv/BatchApply";
-    const IS_WRITE: bool = true;
     type Request = proto::ApplyRequest;
     type Reply = proto::BatchApplyResponse;
 

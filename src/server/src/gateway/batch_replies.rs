@@ -2,12 +2,13 @@
 //!
 //! The status comes before the replies, so failures are held back until the first success.
 //!
-//! Invariant: a batch of known length gets status 200 only if it is empty or one of its requests has succeeded.
+//! Invariant: a batch of known length gets status 200 only if it is empty or one of its requests has succeeded. Its status
+//! invites a retry only if none of its writes can be stored.
 
 use super::call::{Answered, Messages, decoded};
 use super::headers::add_warnings;
 use super::json::{ApplyJson, GetJson, PutJson};
-use super::problem::Problem;
+use super::problem::{Problem, without_retry};
 use super::streams::{self, JSON_LINES};
 use crate::status;
 use axum::response::{IntoResponse as _, Response};
@@ -53,6 +54,8 @@ pub enum LineOutcome {
 
 /// A message of a batch's stream.
 pub trait BatchReply: Message + Default + 'static {
+    const IS_WRITE: bool;
+
     /// The index of its request, and the outcome if it has one.
     fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>);
 }
@@ -110,7 +113,19 @@ pub async fn respond<R: BatchReply>(
         Some(Err(status)) => return Err(Problem::from(status.clone()).with(headers)),
         // Programs that send this type, such as the TypeScript client, read the lines only under a 2xx status.
         Some(Ok(_)) if is_json_lines(asked) => StatusCode::MULTI_STATUS,
-        Some(Ok(first)) => first.failure().map_or(StatusCode::OK, Problem::status),
+        Some(Ok(first)) => {
+            let status = first.failure().map_or(StatusCode::OK, Problem::status);
+            let has_failed_whole = replies.is_done()
+                && held.iter().all(|reply| {
+                    let failure = reply.as_ref().ok().and_then(ReplyLine::failure);
+                    failure.is_some_and(|problem| !problem.is_unknown())
+                });
+            if R::IS_WRITE && !has_failed_whole {
+                without_retry(status)
+            } else {
+                status
+            }
+        }
     };
     let lines = streams::lines(stream::iter(held).chain(replies));
     Ok((status, headers, lines).into_response())
@@ -142,6 +157,8 @@ fn is_json_lines(asked: &HeaderMap) -> bool {
 }
 
 impl BatchReply for proto::BatchGetResponse {
+    const IS_WRITE: bool = false;
+
     fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>) {
         let outcome = self.outcome.map(|outcome| match outcome {
             batch_get_response::Outcome::Response(got) => Ok(LineOutcome::Got(got.into())),
@@ -152,6 +169,8 @@ impl BatchReply for proto::BatchGetResponse {
 }
 
 impl BatchReply for proto::BatchPutResponse {
+    const IS_WRITE: bool = true;
+
     fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>) {
         let outcome = self.outcome.map(|outcome| match outcome {
             batch_put_response::Outcome::Response(put) => Ok(LineOutcome::Put(put.into())),
@@ -162,6 +181,8 @@ impl BatchReply for proto::BatchPutResponse {
 }
 
 impl BatchReply for proto::BatchApplyResponse {
+    const IS_WRITE: bool = true;
+
     fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>) {
         let outcome = self.outcome.map(|outcome| match outcome {
             batch_apply_response::Outcome::Response(applied) => {

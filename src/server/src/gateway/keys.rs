@@ -48,12 +48,14 @@ pub struct ReadQuery {
     raw: Option<bool>,
     /// In a bucket that has a type: a query, as in `{"size": true}`, whose answer replaces the view.
     query: Option<String>,
+    /// Answer 404 with `Rejoin-Unconfirmed: true`, instead of 503, if no owner can confirm that the key is absent.
+    allow_partial: Option<bool>,
 }
 
 /// Get the value of a key
 ///
 /// One value, or the view of a data type, is the raw body, with its content type. Siblings that the bucket's policy does not merge
-/// have status 300. A 404 has `Rejoin-Unconfirmed: true` if no owner with the whole partition answered.
+/// have status 300.
 #[utoipa::path(get, path = "/v1/buckets/{bucket}/keys/{*key}", operation_id = "get", tag = "keys",
     params(
         ReadQuery,
@@ -87,6 +89,7 @@ pub async fn get(
         with_siblings: false,
         raw: query.raw.unwrap_or_default(),
         query: query.query.map(Into::into),
+        allow_partial: query.allow_partial.unwrap_or_default(),
     };
     let answered: Answered<proto::GetResponse> = call.ask("Kv/Get", request).await?;
     let Answered {
@@ -288,7 +291,7 @@ with_write_options! {
     #[into_params(parameter_in = Query)]
     #[serde(deny_unknown_fields)]
     pub struct DeleteQuery {
-        /// Fail with 412, and change nothing, unless the ETag or context is current.
+        /// Fail with 412, and change nothing, unless the ETag or context is current. The default is true with `If-Match`.
         strict: Option<bool>,
         /// Skip the bucket's validator. Only for administrators, and written to the audit log.
         force: Option<bool>,
@@ -317,7 +320,7 @@ struct DeleteJson {
     params(
         DeleteQuery,
         ("Rejoin-Context" = Option<String>, Header, nullable = false, description = "The context of the previous get or put"),
-        ("If-Match" = Option<String>, Header, nullable = false, description = "One ETag is the same as a context, unless `strict` is set. A list or `*` fails with 412 if it does not match"),
+        ("If-Match" = Option<String>, Header, nullable = false, description = "ETags, or `*` for any value; fails with 412 if none of them is current. With `strict=false`, one ETag is the same as a context"),
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags; fails with 412 if the value has one of them"),
         ("Rejoin-Write-Token" = Option<String>, Header, nullable = false, description = "A token from `write-tokens`. Of all requests with it, at most one is stored"),
     ),
@@ -329,7 +332,7 @@ pub async fn delete(
     QueryString(query): QueryString<DeleteQuery>,
     asked: HeaderMap,
 ) -> Result<Response, Problem> {
-    let is_strict = query.strict.unwrap_or_default();
+    let is_strict = query.strict.unwrap_or(asked.contains_key(header::IF_MATCH));
     let guard = Preconditions::new(&asked, &addressed)
         .with_quorum(query.quorum)
         .for_delete(&mut call, &asked, &addressed, is_strict)

@@ -16,7 +16,6 @@ mod console;
 pub mod context_text;
 mod entity_tag;
 mod headers;
-mod ignored;
 mod json;
 mod keys;
 mod listing;
@@ -30,6 +29,7 @@ mod routes;
 mod rpc;
 mod streams;
 mod target;
+mod unused;
 mod watch;
 mod write_options;
 mod write_token;
@@ -159,10 +159,7 @@ async fn finish(request: Request, next: Next) -> Response {
         );
         response.headers_mut().insert(name, value);
     }
-    if matches!(
-        response.status(),
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
-    ) {
+    if problem::invites_retry(response.status()) {
         response
             .headers_mut()
             .insert(header::RETRY_AFTER, RETRY_AFTER_SECONDS.into());

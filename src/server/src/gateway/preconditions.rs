@@ -13,7 +13,6 @@ use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName};
-use rejoin_core::coordinator::request::GetError;
 use rejoin_wire::proto::v1::{self as proto, Condition};
 use tonic::Status;
 
@@ -70,7 +69,26 @@ impl Preconditions {
         Ok(self.if_none_match.as_ref().is_some_and(matches))
     }
 
-    /// The guard of a put or an operation.
+    /// The guard of an operation. The context of a save may come beside a condition, but not beside another context.
+    pub async fn for_operation(
+        self,
+        call: &mut GrpcCall,
+        headers: &HeaderMap,
+        addressed: &Addressed,
+    ) -> Result<WriteGuard, Status> {
+        let context = decode_context(text_of(headers, CONTEXT)?)?;
+        let guard = self.for_put(call, &HeaderMap::new(), addressed).await?;
+        if guard.context.is_empty() {
+            return Ok(WriteGuard::new(context, guard.condition));
+        }
+        if !context.is_empty() && context != guard.context {
+            let error = "Rejoin-Context and If-Match differ; send only one of them";
+            return Err(status::invalid(Reason::BadCondition, error));
+        }
+        Ok(guard)
+    }
+
+    /// The guard of a put.
     pub async fn for_put(
         self,
         call: &mut GrpcCall,
@@ -226,9 +244,6 @@ impl CurrentVersions {
             ..Default::default()
         };
         let got: proto::GetResponse = call.read_before_write("Kv/Get", request).await?;
-        if got.is_unconfirmed {
-            return Err(status::of_put(GetError::NoWholeReplica.into()));
-        }
         let tag = EntityTag::decode(got.context, addressed);
         Ok(Self {
             tag: tag.ok_or_else(|| status::internal("a get returned no context".to_owned()))?,

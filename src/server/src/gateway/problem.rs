@@ -3,7 +3,7 @@
 //! Invariant: reason, outcome and text are those that a gRPC client gets for the same request.
 
 use super::metadata::passed_out;
-use crate::reason::Reason;
+use crate::reason::{Outcome, Reason};
 use crate::status;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -48,6 +48,11 @@ impl Problem {
         self
     }
 
+    /// Whether the write may be stored.
+    pub fn is_unknown(&self) -> bool {
+        self.outcome.as_deref() == Some(Outcome::Unknown.as_str())
+    }
+
     pub fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.status).expect("it was a status")
     }
@@ -66,7 +71,10 @@ impl From<Status> for Problem {
 impl From<ItemError> for Problem {
     fn from(error: ItemError) -> Self {
         let code = Code::from(error.code);
-        let status = http_status(code, &error.reason);
+        let mut status = http_status(code, &error.reason);
+        if error.outcome == Outcome::Unknown.as_str() {
+            status = without_retry(status);
+        }
         Self {
             r#type: format!("urn:rejoin:error:{}", error.reason),
             title: status.canonical_reason().unwrap_or_default(),
@@ -89,6 +97,20 @@ impl IntoResponse for Problem {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         (status, headers, super::json::respond(PROBLEM_JSON, &self)).into_response()
+    }
+}
+
+/// Whether the status comes with `Retry-After`, upon which HTTP libraries repeat a request by themselves.
+pub fn invites_retry(status: StatusCode) -> bool {
+    status == StatusCode::TOO_MANY_REQUESTS || status == StatusCode::SERVICE_UNAVAILABLE
+}
+
+/// The status for a request that may have written something, and so could count twice.
+pub fn without_retry(status: StatusCode) -> StatusCode {
+    if invites_retry(status) {
+        StatusCode::GATEWAY_TIMEOUT
+    } else {
+        status
     }
 }
 
@@ -128,4 +150,22 @@ pub fn wrong_method() -> Problem {
     let error =
         "this path does not take that HTTP method; the header Allow lists those that it takes";
     status::invalid(Reason::WrongHttpMethod, error).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rejoin_core::coordinator::request::{PutError, UnknownCause};
+
+    #[test]
+    fn shortage_invites_a_retry_only_if_nothing_was_stored() {
+        let status = |error| Problem::from(status::of_put(error)).status();
+        let unknown = PutError::Unheard {
+            cause: UnknownCause::Shortage,
+            reason: "the coordinator is gone".to_owned(),
+        };
+        assert_eq!(status(unknown), StatusCode::GATEWAY_TIMEOUT);
+        let not_stored = PutError::NotStored("too few replicas".to_owned());
+        assert_eq!(status(not_stored), StatusCode::SERVICE_UNAVAILABLE);
+    }
 }

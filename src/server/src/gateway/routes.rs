@@ -3,7 +3,7 @@
 //! Invariant: the router and the OpenAPI document are made from this one list.
 
 use super::call::Backend;
-use super::ignored::{warning, warning_for};
+use super::unused::{refusing, refusing_for};
 use super::{admin, apply, batch, changes, keys, listing, rpc, watch, write_token};
 use axum::routing::post;
 use serde_json::json;
@@ -30,10 +30,10 @@ pub fn api() -> OpenApiRouter<Backend> {
         routes!(admin::list_plugins, admin::push_plugin),
         routes!(admin::status),
     ];
-    let rpc = warning_for(json!({ "post": { "requestBody": {} } }), post(rpc::call));
+    let rpc = refusing_for(json!({ "post": { "requestBody": {} } }), post(rpc::call));
     paths
         .into_iter()
-        .map(warning)
+        .map(refusing)
         .fold(OpenApiRouter::new(), OpenApiRouter::routes)
         .route("/v1/rpc/{service}/{method}", rpc)
 }

@@ -20,6 +20,7 @@ pub(crate) mod write_token;
 
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
+use crate::node::history::HistoryFilter;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::status;
@@ -121,12 +122,18 @@ impl KvService {
             ))
             .await?;
         }
-        Ok(proto::GetResponse {
+        let mut got = proto::GetResponse {
             is_view: viewer.is_some(),
             is_query_answer,
             ring_hash: self.node.ring_hash(),
             ..wire::encode_get(&key, *reply, with_siblings)
-        })
+        };
+        if with_siblings
+            && let Some(filter) = HistoryFilter::new(&self.node, permission, key.bucket().as_str())
+        {
+            filter.get(&mut got);
+        }
+        Ok(got)
     }
 
     async fn put_one(

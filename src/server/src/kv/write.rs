@@ -62,11 +62,14 @@ pub async fn apply(
     let mut request = if is_save {
         save::decode(request)?
     } else {
+        check_context_is_used(node, &request)?;
         wire::decode_apply(request).map_err(status::of_request)?
     };
     scope_request_id(node, &mut request, permission.caller_name())?;
     let key = request.key.clone();
     let mut reply = store(node, request, deadline, permission).await?;
+    // Without a whole replica, the view of a balance of 500 would show only this operation.
+    let omit_value = omit_value || (!is_save && reply.warnings.contains(&Warning::Unconfirmed));
     if omit_value && !is_save {
         omit_view(&mut reply);
     }
@@ -123,6 +126,20 @@ fn merges_edits(node: &Node, bucket: &str) -> Result<bool, Status> {
         .bucket(&name)
         .map(|bucket| bucket.edits.is_some());
     found.ok_or_else(|| lookup::unknown(node, &name))
+}
+
+/// Whoever sends a context with an operation of a type expects it to guard the operation.
+fn check_context_is_used(node: &Node, request: &proto::ApplyRequest) -> Result<(), Status> {
+    if request.context.is_empty() || request.condition() == proto::Condition::IfContext {
+        return Ok(());
+    }
+    // In a bucket without a type, the client has to learn that this is no save.
+    let bucket = lookup::bucket_name(&request.bucket)?;
+    if lookup::properties_of(node, &bucket)?.data_type.is_none() {
+        return Ok(());
+    }
+    let error = "an operation of a type needs no context; leave it out, or add the condition if-context (If-Match over HTTP) to apply it only if the key is unchanged";
+    Err(status::invalid(Reason::BadCondition, error))
 }
 
 fn survivors_warning(node: &Node, key: &Key) -> &'static str {

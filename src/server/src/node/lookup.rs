@@ -70,11 +70,7 @@ pub async fn get_within(
             timeout_ms,
         )
         .await;
-    let found = found.map_err(|error| of_get(node, error))?;
-    if found.is_unconfirmed && found.siblings.is_empty() {
-        return Err(status::of_get(GetError::NoWholeReplica));
-    }
-    Ok(*found)
+    Ok(*found.map_err(|error| of_get(node, error))?)
 }
 
 /// A failed get. A shard that knows no bucket of this name says no more than that.

@@ -6,6 +6,7 @@
 //! was not tried have none of its data. It has also learned the buckets from another node, if one is reachable. A node that takes
 //! no part in a cluster accepts no value: before it has joined and after it has left, it cannot reach other replicas.
 
+pub(crate) mod history;
 pub mod lookup;
 pub(crate) mod scrub_status;
 pub mod usage;

@@ -15,6 +15,7 @@ use crate::membership::attention;
 use crate::membership::obstacles::obstacles;
 use crate::membership::rpc as membership;
 use crate::membership::rpc::Observer;
+use crate::node::history::HistoryFilter;
 use crate::node::lookup::properties_of;
 use crate::node::{Node, usage};
 use crate::plugins::host::PluginHost;
@@ -291,8 +292,16 @@ impl Cluster for ClusterService {
         request: Request<proto::ExplainRequest>,
     ) -> Result<Response<proto::ExplainResponse>, Status> {
         let timeout_ms = timeout_ms(request.metadata())?;
-        let explained = explain(&self.host, request.into_inner(), timeout_ms).await;
-        explained.map(Response::new)
+        let filter = HistoryFilter::new(
+            &self.node,
+            &Permission::of(&request)?,
+            &request.get_ref().bucket,
+        );
+        let mut explained = explain(&self.host, request.into_inner(), timeout_ms).await?;
+        if let Some(filter) = filter {
+            filter.explain(&mut explained);
+        }
+        Ok(Response::new(explained))
     }
 
     async fn scrub(
@@ -316,6 +325,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<proto::LocalRecordRequest>,
     ) -> Result<Response<proto::LocalRecordResponse>, Status> {
+        let filter = HistoryFilter::new(
+            &self.node,
+            &Permission::of(&request)?,
+            &request.get_ref().bucket,
+        );
         let request = request.into_inner();
         let key = decode_key(&request.bucket, request.key).map_err(status::of_request)?;
         let inspection = self
@@ -326,14 +340,18 @@ impl Cluster for ClusterService {
             .map_err(status::of_storage)?;
         let (record, retained) = inspection;
         let versions = record.object.versions();
-        Ok(Response::new(proto::LocalRecordResponse {
+        let mut record = proto::LocalRecordResponse {
             siblings: versions
                 .map(|(dot, version)| encode_stored(dot, version.clone()))
                 .collect(),
             object_hash: xxh3_64(&record.object.encode()),
             actors: record.object.actors() as u32,
             retained: retained.into_iter().map(encode_retained).collect(),
-        }))
+        };
+        if let Some(filter) = filter {
+            filter.local_record(&mut record);
+        }
+        Ok(Response::new(record))
     }
 }
 

@@ -175,8 +175,7 @@ impl KeyClient {
         let got = self.node()?.try_get(get).await.ok()?;
         Some((
             Reply {
-                is_from_primary: got.primaries_answered > 0
-                    || (got.values.is_empty() && !got.is_unconfirmed),
+                is_from_primary: got.primaries_answered > 0 || got.values.is_empty(),
                 ..self.shown(&got.values)
             },
             Some(got.context),

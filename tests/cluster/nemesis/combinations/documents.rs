@@ -126,7 +126,6 @@ impl DocumentKey {
             Ok(reply) => Fate::Stored {
                 dot: reply.dot.clone(),
                 is_replayed: reply.is_replayed,
-                is_warned: false,
             },
             Err(status) if is_not_stored(status) => Fate::NotStored(status.message().to_owned()),
             Err(_) => {

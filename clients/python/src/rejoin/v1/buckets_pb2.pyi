@@ -198,7 +198,7 @@ class Properties(_message.Message):
     """
     request_ids: _builtins.str
     """`shared`: all callers draw on one set of request ids, so one can retry what another has sent. `per-caller`: each caller's name
-    has ids of its own. Fixed when the bucket is created; default `shared`.
+    has ids of its own. Fixed when the bucket is created; default `per-caller`.
     """
     replicas_per_zone: _builtins.int
     """Replicas of each key in every zone, nine in all at most; 0 or none: `n` in the whole cluster. When it is set, `n` reports the

@@ -189,8 +189,8 @@ class ClusterServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Explain(self, request, context):
-        """Explains a read: the key's replicas, the data on each, and the policy's current result. Needs version 4 of the protocol
-        between nodes on all participating nodes.
+        """Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
+        log, are shown only to a caller who also has the role `plugin`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -63,8 +63,8 @@ class ClusterStub:
     Reap: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.ReapRequest, _cluster_pb2.ReapResponse]
     """Reports the progress of tombstone garbage collection, and optionally starts a scan."""
     Explain: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.ExplainRequest, _cluster_pb2.ExplainResponse]
-    """Explains a read: the key's replicas, the data on each, and the policy's current result. Needs version 4 of the protocol
-    between nodes on all participating nodes.
+    """Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
+    log, are shown only to a caller who also has the role `plugin`.
     """
     Scrub: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.ScrubRequest, _cluster_pb2.ScrubResponse]
     """Reports the queried node's scrub, which reads all stored data, and optionally starts one."""
@@ -104,8 +104,8 @@ class ClusterAsyncStub(ClusterStub):
     Reap: _aio.UnaryUnaryMultiCallable[_cluster_pb2.ReapRequest, _cluster_pb2.ReapResponse]  # type: ignore[assignment]
     """Reports the progress of tombstone garbage collection, and optionally starts a scan."""
     Explain: _aio.UnaryUnaryMultiCallable[_cluster_pb2.ExplainRequest, _cluster_pb2.ExplainResponse]  # type: ignore[assignment]
-    """Explains a read: the key's replicas, the data on each, and the policy's current result. Needs version 4 of the protocol
-    between nodes on all participating nodes.
+    """Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
+    log, are shown only to a caller who also has the role `plugin`.
     """
     Scrub: _aio.UnaryUnaryMultiCallable[_cluster_pb2.ScrubRequest, _cluster_pb2.ScrubResponse]  # type: ignore[assignment]
     """Reports the queried node's scrub, which reads all stored data, and optionally starts one."""
@@ -226,8 +226,8 @@ class ClusterServicer(metaclass=_abc_1.ABCMeta):
         request: _cluster_pb2.ExplainRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_pb2.ExplainResponse, _abc.Awaitable[_cluster_pb2.ExplainResponse]]:
-        """Explains a read: the key's replicas, the data on each, and the policy's current result. Needs version 4 of the protocol
-        between nodes on all participating nodes.
+        """Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
+        log, are shown only to a caller who also has the role `plugin`.
         """
 
     @_abc_1.abstractmethod

@@ -154,6 +154,7 @@ class GetRequest(_message.Message):
     PR_FIELD_NUMBER: _builtins.int
     RAW_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
+    ALLOW_PARTIAL_FIELD_NUMBER: _builtins.int
     QUORUM_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
@@ -170,6 +171,8 @@ class GetRequest(_message.Message):
     """In a bucket that has a type: return the type's answer to this query, of at most 64 KiB, instead of the view. A key without a
     value has no answer.
     """
+    allow_partial: _builtins.bool
+    """Answer with `is_unconfirmed`, instead of failing with `NO_WHOLE_REPLICA`, if no owner can confirm that the key is absent."""
     quorum: Global___Quorum.ValueType
     """In place of the bucket's."""
     def __init__(
@@ -182,11 +185,12 @@ class GetRequest(_message.Message):
         pr: _builtins.int | None = ...,
         raw: _builtins.bool = ...,
         query: _builtins.bytes | None = ...,
+        allow_partial: _builtins.bool = ...,
         quorum: Global___Quorum.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_query", b"_query", "_r", b"_r", "pr", b"pr", "query", b"query", "r", b"r"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_query", b"_query", "_r", b"_r", "bucket", b"bucket", "key", b"key", "pr", b"pr", "query", b"query", "quorum", b"quorum", "r", b"r", "raw", b"raw", "with_siblings", b"with_siblings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_query", b"_query", "_r", b"_r", "allow_partial", b"allow_partial", "bucket", b"bucket", "key", b"key", "pr", b"pr", "query", b"query", "quorum", b"quorum", "r", b"r", "raw", b"raw", "with_siblings", b"with_siblings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__pr: _TypeAlias = _typing.Literal["pr"]  # noqa: Y015
     _WhichOneofArgType__pr: _TypeAlias = _typing.Literal["_pr", b"_pr"]  # noqa: Y015
@@ -269,12 +273,15 @@ class Sibling(_message.Message):
     VALUE_FIELD_NUMBER: _builtins.int
     TOMBSTONE_FIELD_NUMBER: _builtins.int
     MERGED_BY_FIELD_NUMBER: _builtins.int
+    IS_WITHHELD_FIELD_NUMBER: _builtins.int
     dot: _builtins.str
     """Names the write for ever."""
     tombstone: _builtins.bool
     """A delete: there is no value."""
     merged_by: _builtins.str
     """The resolver that computed the value when it was put, 64 hexadecimal digits; empty if a client wrote it."""
+    is_withheld: _builtins.bool
+    """The value is deleted, expired or replaced, so its bytes and metadata are shown only to a caller with the role `plugin`."""
     @_builtins.property
     def value(self) -> Global___Value: ...
     def __init__(
@@ -284,10 +291,11 @@ class Sibling(_message.Message):
         value: Global___Value | None = ...,
         tombstone: _builtins.bool = ...,
         merged_by: _builtins.str = ...,
+        is_withheld: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dot", b"dot", "merged_by", b"merged_by", "tombstone", b"tombstone", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dot", b"dot", "is_withheld", b"is_withheld", "merged_by", b"merged_by", "tombstone", b"tombstone", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -355,7 +363,7 @@ class GetResponse(_message.Message):
     is_query_answer: _builtins.bool
     """`values` has the answer to the request's query, and `is_view` is set too."""
     is_unconfirmed: _builtins.bool
-    """No value was found, but no owner with the whole partition answered, so the key may exist."""
+    """No value was found, but no owner with the whole partition answered, so the key may exist. Only with `allow_partial`."""
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]:
         """None: not found. Several: unresolved siblings."""
@@ -450,7 +458,9 @@ class PutRequest(_message.Message):
     key: _builtins.bytes
     value: _builtins.bytes
     context: _builtins.bytes
-    """The context of the previous get or put, unchanged. Empty: the put replaces nothing."""
+    """The context of the previous get or put, unchanged. Empty: the put replaces nothing, and in a bucket that merges
+    edits it can only create the document.
+    """
     content_type: _builtins.str
     w: _builtins.int
     """Acknowledgements to wait for, in place of the bucket's W."""
@@ -722,7 +732,7 @@ class ApplyRequest(_message.Message):
     condition: Global___Condition.ValueType
     """As in PutRequest."""
     context: _builtins.bytes
-    """For CONDITION_IF_CONTEXT, or the one that came with the `from` of a save. Otherwise ignored."""
+    """For CONDITION_IF_CONTEXT, or the one that came with the `from` of a save. Otherwise refused."""
     quorum: Global___Quorum.ValueType
     """These four as in PutRequest."""
     write_zones: _builtins.int
@@ -818,7 +828,7 @@ class ApplyResponse(_message.Message):
     durable_answered: _builtins.int
     @_builtins.property
     def view(self) -> Global___Value:
-        """The view right after this operation. None if the caller may not read, or with `omit_value`."""
+        """The view right after this operation. None if the caller may not read, with `omit_value`, or if no owner of the key answered."""
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...

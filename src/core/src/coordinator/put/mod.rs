@@ -42,7 +42,10 @@ use preparation::Preparation;
 use receipts::RecentReceipts;
 use replication::Replication;
 use saving::Saving;
-use step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutRoute, PutStep, ReadPurpose};
+use step::{
+    ClientWrite, LocalCopy, PrimariesHeard, PutConclusion, PutOrigin, PutRoute, PutStep,
+    ReadPurpose,
+};
 use unmerging::Unmerging;
 
 /// A write in flight.
@@ -53,8 +56,8 @@ pub struct PutCoordinator {
     pub offering: Offering,
     /// It had to read the key, and no whole replica answered.
     pub is_unconfirmed: bool,
-    /// Its last read was of all primaries, and they answered.
-    pub has_heard_all: bool,
+    /// Who has answered, if its last read looked for writes that this node lacks.
+    pub heard: PrimariesHeard,
     /// Its validator must be shown the caller and the previous value.
     needs_previous: bool,
     guards_outcome: bool,
@@ -99,7 +102,7 @@ impl PutCoordinator {
             work,
             offering,
             is_unconfirmed: false,
-            has_heard_all: false,
+            heard: PrimariesHeard::Few,
             needs_previous,
             guards_outcome,
             replication: Replication::new(
@@ -203,7 +206,7 @@ impl PutCoordinator {
             replication: self.replication.clone(),
             offering: self.offering.clone(),
             is_unconfirmed: self.is_unconfirmed,
-            has_heard_all: false,
+            heard: PrimariesHeard::Few,
             needs_previous: self.needs_previous,
             guards_outcome: self.guards_outcome,
         })
@@ -300,13 +303,19 @@ impl PutCoordinator {
 
     /// The replicas were read, and the local copy has what they hold.
     pub fn on_replicas(&mut self, found: &Object) -> PutStep {
-        // Otherwise a validator would take the key for a new one, and an unmerge would call it unchanged (invariant 17).
-        if (self.needs_previous || self.is_unmerge()) && self.is_unconfirmed {
+        // Otherwise a validator would take the key for a new one, an unmerge would call it unchanged, and a delete of all that
+        // the key holds would remove nothing (invariant 17).
+        let request = self.request();
+        // A forced one is the way to remove a damaged last copy.
+        let is_blind_delete = request.version.is_tombstone()
+            && request.context.is_absent()
+            && !request.terms.is_forced;
+        if (self.needs_previous || self.is_unmerge() || is_blind_delete) && self.is_unconfirmed {
             return PutStep::Fail(GetError::NoWholeReplica.into());
         }
         match &mut self.work {
             Work::Value(value) => value.on_replicas(found, !self.is_unconfirmed),
-            Work::Save(save) => save.on_replicas(self.has_heard_all),
+            Work::Save(save) => save.on_replicas(self.heard),
             Work::Operations(batch) => batch.on_replicas(),
             Work::Unmerge(unmerge) => unmerge.on_replicas(),
         }

@@ -6,7 +6,7 @@ use super::backings::Backings;
 use super::preparation::Preparation;
 use super::receipts::RecentReceipts;
 use super::saving::Saving;
-use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
+use super::step::{ClientWrite, LocalCopy, PrimariesHeard, PutOrigin, PutStep};
 use crate::bucket::Properties;
 use crate::causality::context::Context;
 use crate::causality::dot::{Actor, Dot, Incarnation};
@@ -124,7 +124,7 @@ impl PutPreview {
                     (TriedPut::Document(save), PutStep::ReadLocal) => {
                         save.on_local(local, PREVIEW_DOT)
                     }
-                    (TriedPut::Document(save), _) => save.on_replicas(true),
+                    (TriedPut::Document(save), _) => save.on_replicas(PrimariesHeard::All),
                 };
                 self.follow(step)
             }

@@ -133,3 +133,12 @@ pub enum PutOrigin {
 
 /// How a write ended, for its origin.
 pub type PutConclusion = (PutOrigin, Result<Box<PutReply>, PutError>);
+
+/// How many of a key's primaries have answered a read for writes that the coordinator lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PrimariesHeard {
+    Few,
+    /// A majority, and so many that no write quorum fits among the others. A document that they all lack is gone.
+    Most,
+    All,
+}

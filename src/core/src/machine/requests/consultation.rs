@@ -7,7 +7,7 @@ use crate::bucket::zones::QuorumScope;
 use crate::causality::object::Object;
 use crate::coordinator::guest_deadline::judge_by;
 use crate::coordinator::put::PutCoordinator;
-use crate::coordinator::put::step::ReadPurpose;
+use crate::coordinator::put::step::{PrimariesHeard, ReadPurpose};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::request::{GetError, GetRequest, PutError, ReadOptions, Rejection};
 use crate::limits::writes::{CATCH_UP_MS, CATCH_UP_NEW_KEYS_MS, LATEST_READ_MS};
@@ -26,7 +26,17 @@ pub struct Consultation {
     pub next: Option<Box<Self>>,
     /// The read has ended without an answer from a whole replica.
     pub is_unconfirmed: bool,
-    has_failed: bool,
+    /// How many primaries have answered; until the read fails, those that it asks for.
+    answered: usize,
+    /// For `ReadPurpose::Missing`.
+    census: Option<Census>,
+}
+
+/// How many primaries must answer for each degree of `PrimariesHeard`.
+#[derive(Debug, Clone, Copy)]
+struct Census {
+    most: u8,
+    all: u8,
 }
 
 impl Consultation {
@@ -59,7 +69,8 @@ impl Consultation {
             enough: None,
             next: None,
             is_unconfirmed: false,
-            has_failed: false,
+            answered: 0,
+            census: None,
         };
         let patient = judge_by(cx.now.monotonic, put.deadline());
         let brief = patient.min(cx.now.monotonic.after(LATEST_READ_MS));
@@ -79,15 +90,19 @@ impl Consultation {
             } else {
                 all().count() as u8
             };
+            let most = (count / 2).max(count.saturating_sub(properties.w)) + 1;
+            let up = count_up(cx, all(), count);
+            own.census = Some(Census { most, all: count });
+            own.answered = up.into();
             own.request.options = ReadOptions {
-                r: Some(count),
-                pr: Some(count),
+                r: Some(up),
+                pr: Some(up),
                 quorum: Some(QuorumScope::Global),
                 ..ReadOptions::default()
             };
             own.until = brief;
             own.enough = Some(Needed::new(0, 0));
-            return (count_up(cx, all(), count) == count).then_some(own);
+            return (up >= most).then_some(own);
         }
         if purpose == ReadPurpose::Unmerge {
             (own.request.options.r, own.request.options.pr) = (Some(replicas), Some(replicas));
@@ -136,12 +151,17 @@ impl Consultation {
             enough: Some(Needed::new(0, 0)),
             next: Some(Box::new(own)),
             is_unconfirmed: false,
-            has_failed: false,
+            answered: 0,
+            census: None,
         })
     }
 
-    pub fn has_heard_all(&self) -> bool {
-        self.purpose == ReadPurpose::Missing && !self.has_failed && !self.is_unconfirmed
+    pub fn heard(&self) -> PrimariesHeard {
+        match self.census.filter(|_| !self.is_unconfirmed) {
+            Some(census) if self.answered >= census.all.into() => PrimariesHeard::All,
+            Some(census) if self.answered >= census.most.into() => PrimariesHeard::Most,
+            _ => PrimariesHeard::Few,
+        }
     }
 
     /// Whether the write would go on alone. Its read then waits for a broken connection to a peer that is not down: that is
@@ -156,7 +176,7 @@ impl Consultation {
         error: GetError,
         (found, replicas, primaries): (&Object, usize, usize),
     ) -> Result<Object, PutError> {
-        self.has_failed = true;
+        self.answered = primaries.min(self.answered.saturating_sub(1));
         match (self.enough, error) {
             (Some(enough), _)
                 if enough.answers <= 1

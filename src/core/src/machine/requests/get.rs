@@ -186,7 +186,11 @@ impl Gets {
                 } else {
                     let zones = cx.view.placement().zones_among(get.sources());
                     reply.zones = zones.into_iter().map(str::to_owned).collect();
-                    let outcome = Ok(reply);
+                    let outcome = if reply.is_unconfirmed && !get.request.options.allows_partial {
+                        Err(GetError::NoWholeReplica)
+                    } else {
+                        Ok(reply)
+                    };
                     cx.outbox.push(Effect::ReplyGet { client, outcome });
                 }
                 cx.in_flight.set_timer(id, now.after(READ_REPAIR_WINDOW_MS));

@@ -76,7 +76,7 @@ fn cluster_that_is_full_everywhere_still_lists_its_keys_and_confirms_absence() {
         cluster.list_one("a", &there);
         cluster.get("a", &key("notes", "absent"));
         assert_eq!(cluster.listed, Some(1), "{count}");
-        assert!(!cluster.got.unwrap().unwrap().is_unconfirmed, "{count}");
+        assert!(cluster.got.unwrap().unwrap().versions.is_empty(), "{count}");
     }
 }
 
@@ -99,7 +99,12 @@ fn full_owners_confirm_nothing_while_the_nodes_with_their_hints_are_down() {
     cluster.silence_only(silent);
     cluster.get(via, &key);
     cluster.run(5_000);
-    assert!(cluster.got.unwrap().unwrap().is_unconfirmed);
+    assert_eq!(
+        cluster.got,
+        Some(Err(
+            rejoin_core::coordinator::request::GetError::NoWholeReplica
+        ))
+    );
 }
 
 #[test]

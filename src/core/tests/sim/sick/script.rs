@@ -403,9 +403,7 @@ impl Script {
             unreachable!("it was a get")
         };
         let reply = outcome.map_err(|error| error.to_string())?;
-        let is_right = !self.expected.contains_key(&number) || self.shows(number, &reply.versions);
-        require(is_right || !reply.is_unconfirmed, "unconfirmed")?;
-        Ok(is_right)
+        Ok(!self.expected.contains_key(&number) || self.shows(number, &reply.versions))
     }
 
     fn scan(&mut self) -> Result<bool, String> {

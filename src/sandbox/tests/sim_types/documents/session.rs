@@ -19,7 +19,6 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
     GetRequest, PutError, PutReply, PutRequest, ReadOptions, Rejection, WriteKind,
 };
-use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::ClientId;
 use rejoin_core::reconcile::answer::{Answer, Judgement};
@@ -458,10 +457,6 @@ fn fate(outcome: &Result<Box<PutReply>, PutError>) -> Fate {
         Ok(reply) => Fate::Stored {
             dot: reply.dot.to_string(),
             is_replayed: reply.is_replayed,
-            is_warned: reply
-                .warnings
-                .iter()
-                .any(|warning| matches!(warning, Warning::Voided { .. })),
         },
         Err(error) if is_unknown(error) => Fate::Unknown,
         Err(

@@ -238,7 +238,7 @@ export type Properties = Message<"rejoin.v1.Properties"> & {
 
   /**
    * `shared`: all callers draw on one set of request ids, so one can retry what another has sent. `per-caller`: each caller's name
-   * has ids of its own. Fixed when the bucket is created; default `shared`.
+   * has ids of its own. Fixed when the bucket is created; default `per-caller`.
    *
    * @generated from field: string request_ids = 43;
    */

@@ -2268,8 +2268,8 @@ export const Cluster: GenService<{
     output: typeof ReapResponseSchema;
   },
   /**
-   * Explains a read: the key's replicas, the data on each, and the policy's current result. Needs version 4 of the protocol
-   * between nodes on all participating nodes.
+   * Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
+   * log, are shown only to a caller who also has the role `plugin`.
    *
    * @generated from rpc rejoin.v1.Cluster.Explain
    */

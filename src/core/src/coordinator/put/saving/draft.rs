@@ -13,6 +13,7 @@ use crate::causality::trail::Trail;
 use crate::causality::version::{Content, Version};
 use crate::coordinator::condition::WriteCondition;
 use crate::coordinator::put::outcome::conflict;
+use crate::coordinator::put::step::PrimariesHeard;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::warning::Warning;
 use crate::limits::VALUE_BYTES_MAX;
@@ -27,7 +28,7 @@ use rejoin_edits::{
 use rejoin_json::Json;
 use std::sync::Arc;
 
-const UNKNOWN_DOCUMENT: &str = "the replicas that answered lack the document that this save started from; the save takes effect when that arrives, and never if it was deleted";
+const UNKNOWN_DOCUMENT: &str = "too few replicas can tell whether the document still exists; the save takes effect when that arrives, and never if it was deleted. `rejoin explain` shows the save until then";
 
 /// A version that the validator has yet to see.
 #[derive(Debug)]
@@ -55,7 +56,7 @@ pub struct Drafting<'a> {
     pub dot: Dot,
     pub wall_ms: u64,
     /// None: not all primaries have been asked.
-    pub has_heard_all: Option<bool>,
+    pub heard: Option<PrimariesHeard>,
 }
 
 impl<'a> Drafting<'a> {
@@ -71,13 +72,14 @@ impl<'a> Drafting<'a> {
         let (from, seen) = self.start(&document)?;
         let is_missing = !document.clock().includes(&seen);
         let hopeless = self.hopeless(&document);
-        let has_heard_all = match self.has_heard_all {
+        let heard = match self.heard {
             None if is_missing || !hopeless.is_empty() => return Ok(None),
-            heard => heard == Some(true),
+            heard => heard.unwrap_or(PrimariesHeard::Few),
         };
+        let has_heard_all = heard == PrimariesHeard::All;
         let is_behind = is_missing && !has_heard_all;
         let is_unknown = !from.is_empty() && !document.is_known_to(&seen);
-        self.check_start(is_behind, is_unknown)?;
+        self.check_start(is_behind, is_unknown, heard)?;
 
         let dot = self.dot.into();
         let save = Save {
@@ -220,11 +222,18 @@ impl<'a> Drafting<'a> {
                 },
             ));
         }
-        if terms.kind == WriteKind::Version && (takes_all || !saw_nothing) {
-            let is_unchanged =
-                seen.includes(clock) && clock.includes(&seen) && !self.previous.is_empty();
+        let has_document = !self.previous.is_empty();
+        if terms.kind == WriteKind::Version && (takes_all || !saw_nothing || has_document) {
+            let is_unchanged = seen.includes(clock) && clock.includes(&seen) && has_document;
+            if saw_nothing && !takes_all {
+                return Err(base_required(
+                    "the key has a document, and a put without its context does not say what you changed. To replace the document, put it with the condition if-present. To edit it,",
+                ));
+            }
             if !takes_all && !is_unchanged {
-                return Err(Rejection::BaseRequired.error(r#"nothing was stored: the key has changed since this context, and a put does not say what you changed; send the operation {"from": OLD, "to": NEW} with the context of OLD"#));
+                return Err(base_required(
+                    "the key has changed since this context, and a put does not say what you changed;",
+                ));
             }
             let shown = self.previous.iter().filter_map(Version::bytes);
             return Ok((
@@ -247,6 +256,9 @@ impl<'a> Drafting<'a> {
             0 if self.previous.is_empty() && document.deferred().is_empty() => {
                 Ok((from, clock.clone()))
             }
+            0 if has_document && !saw_nothing => Err(base_required(
+                "this save has the context of a document, but no `from`, so it could not remove anything;",
+            )),
             0 => Ok((from, SeenSaves::default())),
             _ if context.is_absent() => Err(refused(
                 "a save with `from` needs the context that came with that document",
@@ -258,7 +270,12 @@ impl<'a> Drafting<'a> {
         }
     }
 
-    fn check_start(&self, is_behind: bool, is_unknown: bool) -> Result<(), PutError> {
+    fn check_start(
+        &self,
+        is_behind: bool,
+        is_unknown: bool,
+        heard: PrimariesHeard,
+    ) -> Result<(), PutError> {
         // A renewal may be among the missing writes, and this version would count as deleting it.
         let has_expired = is_unknown
             && self
@@ -269,7 +286,7 @@ impl<'a> Drafting<'a> {
             let why = "the context covers writes that this node lacks, and not all primaries of the key answered";
             return Err(PutError::NotStored(why.to_owned()));
         }
-        if is_unknown && !is_behind {
+        if is_unknown && (!is_behind || heard >= PrimariesHeard::Most) {
             return Err(Rejection::DocumentGone.error("nothing was stored: the document that this save started from was deleted, has expired, was replaced by an import, or is newer than a restored backup; get the key again, or save without `from` to create it anew"));
         }
         Ok(())
@@ -301,7 +318,7 @@ impl<'a> Drafting<'a> {
             || stored.stamps.len() > STAMPS_BYTES_FULL
         {
             Err(full(
-                "too many writers have added or set the same field without seeing each other; get the document, and save your change with `from`; a put without a context adds every field again, so to overwrite a document, put it with the condition if-present",
+                "too many writers have added or set the same field without seeing each other; get the document, and save your change with `from`; a save without `from` adds every field again, so to overwrite a document, put it with the condition if-present",
             ))
         } else if self.object.actors() > DOCUMENT_ACTORS_MAX {
             Err(full(
@@ -370,6 +387,12 @@ impl<'a> Drafting<'a> {
 pub fn refused(why: impl std::fmt::Display) -> PutError {
     Rejection::OperationRefused.error(format!(
         "nothing was stored: the bucket merges edits, and {why}"
+    ))
+}
+
+fn base_required(why: &str) -> PutError {
+    Rejection::BaseRequired.error(format!(
+        r#"nothing was stored: {why} send the operation {{"from": OLD, "to": NEW}} with the context of OLD"#
     ))
 }
 

@@ -9,7 +9,7 @@ mod draft;
 use super::outcome::{conflict, upgrade_refusal};
 use super::replication::Acknowledgements;
 use super::review::Review;
-use super::step::{ClientWrite, LocalCopy, PutStep, ReadPurpose};
+use super::step::{ClientWrite, LocalCopy, PrimariesHeard, PutStep, ReadPurpose};
 use super::validation::{check_available, unvalidated, weigh};
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
@@ -40,7 +40,7 @@ pub struct Saving {
     properties: Properties,
     me: NodeId,
     /// None: not all primaries have been asked.
-    has_heard_all: Option<bool>,
+    heard: Option<PrimariesHeard>,
     /// When a guest was asked, and until when it is waited for.
     wait: (Millis, Millis),
     /// An earlier question may still be answered, and that answer must not be taken for another's.
@@ -91,7 +91,7 @@ impl Saving {
             write,
             properties,
             me,
-            has_heard_all: None,
+            heard: None,
             is_resolver_late: false,
             phase: Phase::ReadingReplicas,
         }
@@ -128,9 +128,9 @@ impl Saving {
         })
     }
 
-    pub fn on_replicas(&mut self, has_heard_all: bool) -> PutStep {
+    pub fn on_replicas(&mut self, heard: PrimariesHeard) -> PutStep {
         if matches!(self.phase, Phase::AskingAllPrimaries) {
-            self.has_heard_all = Some(has_heard_all);
+            self.heard = Some(heard);
         }
         self.phase = Phase::ReadingLocal;
         PutStep::ReadLocal
@@ -269,29 +269,17 @@ impl Saving {
         let request = &self.write.request;
         let stored = attempt.only_shown().unwrap_or(&request.version).clone();
         let siblings = attempt.shown.versions.len();
-        let is_concurrent = !attempt.previous.is_empty()
-            && request.terms.condition.is_none()
-            && !SeenSaves::from(&request.context)
-                .includes(&SeenSaves::from(&attempt.object.context()));
         let mut warnings = Warning::of(
             &self.properties,
             stored.bytes().map_or(0, Bytes::len),
             siblings,
         );
         warnings.extend_from_slice(&attempt.warnings);
-        let by = self
-            .properties
-            .policy
-            .resolver()
-            .map(|binding| binding.digest);
-        let resolved = match &attempt.shown.resolved {
-            Resolved::Single if is_concurrent => Resolved::Merged { by, fuel: 0 },
-            other => other.clone(),
-        };
         PreviewReply {
-            is_concurrent,
+            // A put that has not seen the stored document is refused.
+            is_concurrent: false,
             stored,
-            resolved,
+            resolved: attempt.shown.resolved.clone(),
             siblings,
             warnings,
         }
@@ -570,7 +558,7 @@ impl Saving {
             previous: &attempt.previous,
             dot: attempt.dot,
             wall_ms: attempt.wall_ms,
-            has_heard_all: self.has_heard_all,
+            heard: self.heard,
         }
     }
 

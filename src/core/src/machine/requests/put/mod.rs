@@ -270,7 +270,7 @@ impl Puts {
             Some(next) => self.wanted_reads.push_back(*next),
             None => self.step(cx, id, |put| {
                 put.is_unconfirmed = read.is_unconfirmed;
-                put.has_heard_all = read.has_heard_all();
+                put.heard = read.heard();
                 put.on_replicas(&found)
             }),
         }

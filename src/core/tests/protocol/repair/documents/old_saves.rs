@@ -66,9 +66,26 @@ fn document_is_gone_after_its_tombstone_was_removed() {
 }
 
 #[test]
+fn majority_of_the_primaries_can_tell_that_a_document_is_gone() {
+    for pause_ms in [0, 60_000] {
+        let mut desk = list(None);
+        let old = erase(&mut desk);
+        desk.cluster.edit("notes", |bucket| bucket.w = 2);
+        desk.cut_off(2);
+        desk.cluster.run(pause_ms);
+        assert_eq!(
+            rejection(desk.save(&old, json!({ "jam": 1 }))),
+            Rejection::DocumentGone
+        );
+        assert!(desk.object().is_empty());
+    }
+}
+
+#[test]
 fn save_that_waits_for_a_removed_tombstone_stays_readable_for_the_retention() {
     let mut desk = list(None);
     let old = erase(&mut desk);
+    // With W = 1, the third primary alone may have acknowledged the document.
     desk.cut_off(2);
     let reply = desk.save(&old, json!({ "jam": 1 })).unwrap();
     assert!(
