@@ -1,4 +1,4 @@
-//! A setting without an effect gets a warning. A value that would not be used as written is refused.
+//! A harmless setting without an effect gets a warning. A misspelt name, or a value that would not be used as written, is refused.
 
 use super::cluster_init::{fails, rejoin, succeeds};
 use super::harness::Harness;
@@ -66,13 +66,21 @@ async fn name_with_white_space_can_be_written_with_an_escape() {
 }
 
 #[tokio::test]
-async fn unknown_setting_is_refused_with_its_line_and_its_variable_gets_a_warning() {
-    let refusal = refusal(b"\nconverge_quiet = \"10s\"\nweight = 1", &[]).await;
+async fn removed_setting_is_refused_in_the_file_and_as_a_variable() {
+    let in_file = refusal(b"\nconverge_quiet = \"10s\"\nweight = 1", &[]).await;
     let why = "delete or correct line 6 of n1.toml: unknown field `converge_quiet`";
-    assert!(refusal.contains(why), "{refusal}");
-    for variable in ["REJOIN_CONVERGE_QUIET", "REJOIN_STAND_IN_AFTER_MS"] {
-        let (_, warnings) = check(b"", &[(variable, "10")], "").await;
-        assert!(warnings.contains(&format!("{variable} is not a setting")));
+    assert!(in_file.contains(why), "{in_file}");
+    for (variable, fix) in [
+        ("REJOIN_CONVERGE_QUIET", "unset it"),
+        ("REJOIN_CONVERGE_QUIET_MS", "unset it"),
+        ("REJOIN_STAND_IN_AFTER_MS", "REJOIN_FALLBACK_AFTER"),
+        ("REJOIN_PROBE_MS", "REJOIN_PROBE=10ms"),
+    ] {
+        let refusal = refusal(b"", &[(variable, "10")]).await;
+        assert!(
+            refusal.contains(variable) && refusal.contains(fix),
+            "{refusal}"
+        );
     }
 }
 
@@ -87,38 +95,91 @@ async fn byte_order_mark_does_not_make_a_short_token_long_enough() {
 }
 
 #[tokio::test]
-async fn unknown_variables_are_named_with_the_likely_setting_and_without_their_value() {
+async fn misspelt_variables_are_refused_with_the_likely_setting_and_without_their_value() {
     let meant = [
         ("REJOIN_ACESS_FILE", "REJOIN_ACCESS_FILE"),
         ("REJOIN_ACCESS_AUDIT_FILE", "REJOIN_AUDIT_FILE"),
         ("REJOIN_DATA_DIR", "REJOIN_DATA"),
         ("REJOIN_TLS_CERT", "REJOIN_TLS_CERTIFICATE"),
         ("REJOIN_JOIN_TOKEN", "REJOIN_JOIN_TOKEN_FILE"),
+        ("REJOIN_FILE_ACCESS", "REJOIN_ACCESS_FILE"),
+        ("REJOIN_CLIENT_CRL", "REJOIN_TLS_CLIENT_CRL"),
+        ("REJOIN_CONFG", "REJOIN_CONFIG"),
+        ("REJOIN_SEED", "REJOIN_SEEDS"),
+        ("REJOIN_SONE", "REJOIN_ZONE"),
         ("REJION_ZONE", "REJOIN_ZONE"),
         ("rejoin_weight", "REJOIN_WEIGHT"),
         ("\u{feff}REJOIN_CLUSTER", "REJOIN_CLUSTER"),
     ];
-    let (_, warnings) = check(b"", &meant.map(|(name, _)| (name, "hush")), "").await;
+    let refusal = refusal(b"", &meant.map(|(name, _)| (name, "hush:1"))).await;
     for (name, likely) in meant {
         let name = name.escape_default();
-        let warning = format!("{name} is not a setting, and is ignored; did you mean {likely}?");
-        assert!(warnings.contains(&warning), "{warning}: {warnings}");
+        let why = format!("{name} is not a setting; did you mean {likely}?");
+        assert!(refusal.contains(&why), "{why}: {refusal}");
     }
-    assert!(!warnings.contains("hush"));
+    assert!(!refusal.contains("hush"));
+}
+
+#[tokio::test]
+async fn misspelt_variable_stops_a_node_and_a_development_cluster_before_they_write() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(folder.path().join("n1.toml"), PLAIN).expect("written");
+    for line in [
+        "serve --config n1 --client 127.0.0.1:0 --peer 127.0.0.1:0",
+        "dev --port 0 --data data",
+        "dev --demo",
+    ] {
+        let mut command = rejoin(folder.path(), line);
+        let refusal = fails(command.env("REJOIN_ACESS_FILE", "access.toml")).await;
+        assert!(refusal.contains("mean REJOIN_ACCESS_FILE?"), "{refusal}");
+        assert!(!folder.path().join("data").exists());
+    }
+}
+
+#[tokio::test]
+async fn misspelt_variable_stops_a_command_before_it_contacts_a_node() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let named = " --server http://127.0.0.1:0";
+    for (line, server, variable, why) in [
+        ("get b k", named, "REJOIN_SEVER", "mean REJOIN_SERVER?"),
+        ("watch b", named, "REJOIN_SEVER", "mean REJOIN_SERVER?"),
+        ("import b", named, "rejoin_token", "mean REJOIN_TOKEN?"),
+        ("get b k", "", "REJOIN_SERVER_URL", "mean REJOIN_SERVER?"),
+        ("get b k", named, "REJOIN_SERVER_OLD", "no node answers"),
+        ("get b k", named, "REJOIN_TOKEN_ADMIN", "no node answers"),
+        ("get b k", named, "REJOIN_CI", "no node answers"),
+        ("get b k", named, "REJOIN_ACESS_FILE", "no node answers"),
+    ] {
+        let mut command = rejoin(folder.path(), &format!("{line}{server}"));
+        let refusal = fails(command.env_remove("REJOIN_SERVER").env(variable, "x")).await;
+        assert!(refusal.contains(why), "{variable}: {refusal}");
+    }
+}
+
+#[tokio::test]
+async fn protection_that_would_be_ignored_is_refused() {
+    let zone = refusal(b"zone = 'east'", &[("REJOIN_MEMBERS", "n1=a:1")]).await;
+    assert!(zone.contains("give every founder its zone"), "{zone}");
+    let agreed = check(b"zone = 'east'", &[("REJOIN_MEMBERS", "n1=a:1@east")], "").await;
+    assert_eq!(agreed.1, "");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(folder.path().join("n1.toml"), PLAIN).expect("written");
+    let mut command = rejoin(folder.path(), "serve --check --config n1 --token-file t");
+    let token = fails(command.env("REJOIN_TOKEN_FILE", "mine")).await;
+    assert!(token.contains("`access.file`"), "{token}");
 }
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn settings_without_effect_get_a_warning() {
     let variables = [("REJOIN_PORT", "7001"), ("REJOIN_MEMBERS", "n1=a:1")];
-    let lines = b"metrics_open = true\nzone = 'east'\notlp.sample_one_in = 1";
-    let (_, warnings) = check(lines, &variables, " --cert n1.crt").await;
+    let lines = b"metrics_open = true\nweight = 2\notlp.sample_one_in = 1";
+    let (_, warnings) = check(lines, &variables, "").await;
     for warning in [
         "REJOIN_PORT is not a setting",
         "`metrics_open` has no effect without `metrics`",
-        "`zone` has no effect on a founding member",
+        "`weight` has no effect on a founding member",
         "`otlp` has no effect without `otlp.endpoint`",
-        "`tls.certificate`",
     ] {
         assert!(warnings.contains(warning), "{warning}: {warnings}");
     }
@@ -139,6 +200,9 @@ async fn exact_values_and_the_variables_of_kubernetes_and_of_clients_get_none() 
         ("REJOIN_PORT_7001_TCP_ADDR", "10.0.0.1"),
         ("REJOIN_SERVER", "https://10.0.0.1:7001"),
         ("REJOIN_CA", "ca.crt"),
+        ("REJOIN_NODES", "http://127.0.0.1:7001"),
+        ("REJOIN_SEED", "7"),
+        ("REJOIN_SEED_BASE", "7"),
         ("HOME", "/"),
     ];
     assert_eq!(check(lines, &variables, "").await.1, "");
@@ -160,8 +224,8 @@ async fn file_that_is_no_text_is_refused_with_the_fix() {
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn node_starts_and_logs_its_warnings() {
-    let settings = [("REJOIN_ACESS_FILE", "access.toml")];
+    let settings = [("REJOIN_IMAGE", "latest")];
     let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
-    harness.logs(0, "did you mean REJOIN_ACCESS_FILE?").await;
+    harness.logs(0, "REJOIN_IMAGE is not a setting").await;
     harness.end().await;
 }

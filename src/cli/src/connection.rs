@@ -87,6 +87,7 @@ impl Connection {
 
     /// Connects to another node than the command line names, in the way that it says.
     pub async fn open_at(url: &str, server: &Server) -> anyhow::Result<Self> {
+        server.check_variables()?;
         let timeout = Duration::from_millis(server.timeout_ms);
         let tls = server.trust.load()?;
         let bearer = Bearer::of(server.credential.load()?);

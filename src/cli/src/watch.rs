@@ -11,6 +11,7 @@ use std::time::Duration;
 
 /// Prints what changes until it is ended, or nobody reads it any more.
 pub async fn run(arguments: WatchArgs, server: &Server) -> anyhow::Result<()> {
+    server.check_variables()?;
     let options = Options {
         tls: server.trust.load()?,
         token: server.credential.load()?,

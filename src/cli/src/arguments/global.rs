@@ -5,7 +5,11 @@
 use super::quantity::millis_within;
 use crate::output::Format;
 use clap::Args;
+use rejoin_server::config::{Config, UnknownVariable};
 use std::path::PathBuf;
+
+const SERVER_VARIABLE: &str = "REJOIN_SERVER";
+const SERVER_DEFAULT: &str = "http://127.0.0.1:7001";
 
 /// The longest deadline of a request that a node accepts.
 const TIMEOUT_MS_MAX: u64 = 60_000;
@@ -21,8 +25,8 @@ pub struct Server {
     #[arg(
         long,
         global = true,
-        env = "REJOIN_SERVER",
-        default_value = "http://127.0.0.1:7001",
+        env = SERVER_VARIABLE,
+        default_value = SERVER_DEFAULT,
         value_name = "URL"
     )]
     pub server: String,
@@ -36,6 +40,22 @@ pub struct Server {
 }
 
 impl Server {
+    /// Refuses a misspelt variable, with which a command would go to another cluster, or act as another caller.
+    pub fn check_variables(&self) -> anyhow::Result<()> {
+        // Once a node is named, a variable such as REJOIN_SERVER_OLD is the user's own.
+        let is_unnamed: bool =
+            self.server == SERVER_DEFAULT && std::env::var_os(SERVER_VARIABLE).is_none();
+        let is_misspelt = |unknown: &UnknownVariable| {
+            unknown.mistypes_command_variable()
+                || (is_unnamed && unknown.resembles(SERVER_VARIABLE))
+        };
+        let unknown: Vec<UnknownVariable> = UnknownVariable::all(&Config::fields());
+        match unknown.into_iter().find(is_misspelt) {
+            Some(unknown) => anyhow::bail!("{unknown}"),
+            None => Ok(()),
+        }
+    }
+
     /// How the answer is to be printed.
     pub fn format(&self) -> Format {
         match self.json {

@@ -14,7 +14,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
 use redeploy::Redeployer;
 use rejoin_core::limits::PLUGIN_BYTES_DEFAULT;
-use rejoin_server::config::StorageEngine;
+use rejoin_server::config::{Config, StorageEngine};
 use rejoin_system::files;
 use rejoin_system::platform::HAS_DURABLE_WRITES;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in, zones_in_turns};
@@ -31,6 +31,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const SLOW_START: Duration = Duration::from_secs(15);
 
 pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
+    // The nodes inherit the environment, and would give their reason only in their logs.
+    Config::check_variables()?;
     if dev.demo {
         return play(dev).await;
     }

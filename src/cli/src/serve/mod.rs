@@ -89,7 +89,7 @@ impl Serve {
             overrides.push(("seeds", self.seeds.clone().into()));
         }
         let mut config = Config::load(self.config.as_deref(), overrides)?;
-        config.warnings.extend(client_options(global));
+        refuse_client_options(global)?;
         if !self.check
             && let Some((user, _)) = folder_owner::other_than_root(&config.data)
         {
@@ -102,8 +102,8 @@ impl Serve {
     }
 }
 
-/// Warnings for the global options that look as if they secured a node, and that only client commands use.
-fn client_options(global: &Server) -> Vec<String> {
+/// Refuses the global options that look as if they secured a node, and that only client commands use.
+fn refuse_client_options(global: &Server) -> anyhow::Result<()> {
     let options = [
         (
             "--ca",
@@ -125,12 +125,15 @@ fn client_options(global: &Server) -> Vec<String> {
             "access.file",
         ),
     ];
-    options
-        .into_iter()
+    for (option, variable, value, setting) in options {
         // The variable may be exported for the client commands of the same shell.
-        .filter(|(_, variable, value, _)| value.is_some() && std::env::var_os(variable).is_none())
-        .map(|(option, _, _, setting)| format!("{option} is an option of client commands, and is ignored; a node has the setting `{setting}`"))
-        .collect()
+        let exported: Option<PathBuf> = std::env::var_os(variable).map(PathBuf::from);
+        anyhow::ensure!(
+            value.is_none() || *value == exported,
+            "{option} is an option of client commands, and would not protect this node; remove it, and use the setting `{setting}`"
+        );
+    }
+    Ok(())
 }
 
 pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {

@@ -23,6 +23,12 @@ pub enum ConfigError {
     },
     #[error("there is no setting `{found}`: the unit goes into the value; write `{fix}`")]
     UnitInName { found: String, fix: String },
+    #[error("{0}")]
+    UnknownVariables(String),
+    #[error(
+        "`zone` is {0:?}, but a founding member takes its zone from its entry in `members`, which has none; give every founder its zone there, or remove `zone`. In a cluster that exists, set a zone with `rejoin cluster resize`"
+    )]
+    FounderZone(String),
     #[error("delete or correct line {line} of {file}: {why}")]
     UnknownKey {
         file: PathBuf,

@@ -21,6 +21,7 @@ pub use tables::{
     AccessConfig, LogFormat, MemberConfig, OtlpConfig, PlainTextMode, StorageEngine, TlsConfig,
     ValueCompression,
 };
+pub use unknown_variables::UnknownVariable;
 
 use bytes::Bytes;
 use file::ConfigFile;
@@ -329,7 +330,7 @@ impl Config {
     ) -> Result<Self, ConfigError> {
         let fields = Self::fields();
         let file = file.map(ConfigFile::read).transpose()?;
-        let mut warnings = unknown_variables::warnings(&fields);
+        let mut warnings = Self::check_variables()?;
         let merged = sources::merge(&fields, file.as_ref(), flags)?;
         if let Some(file) = &file {
             file.check_keys(fields_of::<Self>())?;
@@ -340,9 +341,32 @@ impl Config {
         let file_text = file.map(|file| file.text).unwrap_or_default();
         conversions::check(&given, &used, &file_text)?;
         config.check()?;
+        config.check_founder_zone()?;
         warnings.extend(config.unused_settings());
         warnings.extend(ProcessLimits::get().cache_warning(config.cache_bytes));
         Ok(Self { warnings, ..config })
+    }
+
+    /// Refuses the variables of this process that were meant as settings and are none. Returns warnings about other names.
+    pub fn check_variables() -> Result<Vec<String>, ConfigError> {
+        let fields: Vec<String> = Self::fields();
+        for field in &fields {
+            sources::refuse_unit_in_variable(field)?;
+        }
+        UnknownVariable::check_for_node(&fields)
+    }
+
+    /// This node's entry in `members`.
+    fn listed(&self) -> Option<&MemberConfig> {
+        self.members.iter().find(|member| member.node == self.node)
+    }
+
+    /// A founder whose `zone` was ignored could share one failure domain with all other copies of its keys.
+    fn check_founder_zone(&self) -> Result<(), ConfigError> {
+        if !self.zone.is_empty() && self.listed().is_some_and(|it| it.zone.is_empty()) {
+            return Err(ConfigError::FounderZone(self.zone.clone()));
+        }
+        Ok(())
     }
 
     /// One warning for each setting that is valid, but has no effect beside the others.
@@ -379,7 +403,7 @@ impl Config {
                 warnings.push(format!("`{field}` has no effect without `{needed}`"));
             }
         }
-        if let Some(listed) = self.members.iter().find(|member| member.node == self.node) {
+        if let Some(listed) = self.listed() {
             for (field, differs) in [
                 ("weight", self.weight != 1 && self.weight != listed.weight),
                 ("zone", !self.zone.is_empty() && self.zone != listed.zone),

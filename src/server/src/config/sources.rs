@@ -2,7 +2,7 @@
 //!
 //! Checks no values.
 //!
-//! Invariant: every field has a variable, because the names come from the types. `unknown_variables` reports the others.
+//! Invariant: every field has a variable, because the names come from the types. `unknown_variables` judges the others.
 
 use super::error::ConfigError;
 use super::file::ConfigFile;
@@ -116,15 +116,21 @@ fn pairs(field: &str, text: &str) -> Result<Vec<(String, String)>, ConfigError> 
     items(text).map(pair).collect()
 }
 
-/// Refuses a name with a unit, such as `sync_timeout_ms`. As a variable it would only get a warning.
-fn refuse_unit_in_name(field: &str, merged: &config::Config) -> Result<(), ConfigError> {
+/// Refuses a variable with a unit in its name, such as `REJOIN_SYNC_TIMEOUT_MS`.
+pub fn refuse_unit_in_variable(field: &str) -> Result<(), ConfigError> {
     let found = format!("{field}_ms");
-    if let Some(ms) = read_variable(&found)? {
-        return Err(ConfigError::UnitInName {
+    match read_variable(&found)? {
+        Some(ms) => Err(ConfigError::UnitInName {
             found: variable(&found),
             fix: format!("{}={ms}ms", variable(field)),
-        });
+        }),
+        None => Ok(()),
     }
+}
+
+/// The same for a name in the file, such as `sync_timeout_ms`.
+fn refuse_unit_in_name(field: &str, merged: &config::Config) -> Result<(), ConfigError> {
+    let found = format!("{field}_ms");
     match merged.get_string(&found) {
         Ok(ms) => Err(ConfigError::UnitInName {
             found,
