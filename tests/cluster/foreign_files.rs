@@ -49,6 +49,20 @@ async fn keys_come_from_paths_from_wrappers_and_from_several_fields() {
 }
 
 #[tokio::test]
+async fn an_id_that_a_spreadsheet_has_abbreviated_is_skipped_with_a_failing_status() {
+    let harness = shared::cluster().await;
+    let shell = shell_with(&harness, "cards").await;
+    let table = b"id,name\n1.23457E+15,Anna\n7,Bert\n";
+    let error = refused(&shell, exit::SKIPPED, "cards --key-field id", table).await;
+    assert!(
+        error.starts_with("row 2: ") && error.contains("lost digits"),
+        "{error}"
+    );
+    assert_eq!(keys(&shell, "cards").await, ["7"]);
+    harness.end().await;
+}
+
+#[tokio::test]
 async fn one_error_of_many_lines_is_counted_in_text_and_listed_in_json() {
     let harness = shared::cluster().await;
     let shell = shell_with(&harness, "notes").await;
@@ -221,7 +235,7 @@ async fn plain_content_fills_each_shipped_type_and_a_repetition_doubles_nothing(
         table,
     )
     .await;
-    assert_eq!(values(&shell, "best").await, "a\t10\nb\t\"2026-01-31\"\n");
+    assert_eq!(values(&shell, "best").await, "a\t10\n");
     harness.end().await;
 }
 

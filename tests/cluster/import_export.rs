@@ -202,7 +202,7 @@ async fn bad_lines_are_reported_by_number_and_stored_values_are_replaced_only_on
         large.as_bytes(),
         br#"{"key":"","value":"1"}"#,
         br#"{"key":"a","value":"second"}"#,
-        br#"{"key":"f","value":"old","expires_at_ms":1000}"#,
+        br#"{"key":"f","value":"old","expires_at_ms":1600000000000}"#,
         br#"{"key":"g","value":"last"}"#,
     ];
     let output = import(&shell, "notes", lines.join(&b"\r\n"[..])).await;

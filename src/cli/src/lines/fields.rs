@@ -158,10 +158,15 @@ impl<'a> JsonFields<'a> {
     /// The text of a string, or a number as it is written.
     pub fn take_name(&mut self, name: &str) -> Result<Option<Bytes>, String> {
         let is_number = |text: &[u8]| matches!(text.first(), Some(b'-' | b'0'..=b'9'));
+        let is_floating =
+            |text: &[u8]| text.ends_with(b".0") || text.iter().any(|it| b"eE".contains(it));
         match self.take_text(name)? {
             Some(field) if field.is_json && !is_number(&field.bytes) => {
                 Err(format!("\"{name}\" must be a string or a number"))
             }
+            Some(field) if field.is_json && is_floating(&field.bytes) => Err(format!(
+                "\"{name}\" is a floating-point number such as 7.0 or 1.23E+15, which may have lost digits; write it as a string"
+            )),
             field => Ok(field.map(|field| field.bytes)),
         }
     }

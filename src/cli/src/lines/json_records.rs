@@ -10,7 +10,7 @@ use std::io;
 
 /// Of the arrays and objects around the records.
 const DEPTH_MAX: usize = 32;
-/// Of a name that a warning quotes.
+/// Of a name that an error quotes.
 const NAME_CHARACTERS_MAX: usize = 60;
 
 struct RecordWalk<'a> {
@@ -109,11 +109,10 @@ impl RecordWalk<'_> {
         self.input.consume(1);
         if self.next_byte()? == b'{' {
             let name = name.unwrap_or_default();
-            let warning = format!(
-                "the objects in \"{name:.NAME_CHARACTERS_MAX$}\" are left out; import them with --records"
+            let error = format!(
+                "the objects in \"{name:.NAME_CHARACTERS_MAX$}\" may be records too; name the records with --records"
             );
-            let place = Unit::Record.at((self.number - 1).max(1));
-            self.options.notes.warn(place, &warning);
+            self.emit(None, Err(error))?;
         }
         self.skip(1).map(|()| false)
     }

@@ -1,6 +1,7 @@
 //! Decides what each row of a table is, and writes a record as a JSON object of strings.
 //!
-//! Invariant: a row is a record, blank, the header of a file or a ruler, or else it is counted as ignored.
+//! Invariant: a row is a record, blank, the header of a file or a ruler, or else it is counted as ignored. One that can be
+//! read in two ways is refused, unless an option says which.
 
 use super::backslashes::{seem_escapes, unescaped};
 use super::cells::{RowEnd, SplitCell, SplitRow, filled_lines, first_line, trimmed};
@@ -37,6 +38,8 @@ pub struct RowJudge {
     /// For each column, whether every record since the header had a number in it. Empty before the first.
     numeric: Vec<bool>,
     header_place: Place,
+    /// The quotes of the next row may have swallowed other rows.
+    hides_rows: bool,
     pub place: Place,
 }
 
@@ -93,6 +96,7 @@ impl RowJudge {
             title_lines,
             numeric: Vec::new(),
             header_place: place,
+            hides_rows: false,
             place,
         };
         rows.adopt(header);
@@ -101,6 +105,19 @@ impl RowJudge {
 
     fn warn(&self, warning: &str) {
         self.options.notes.warn(self.place, warning);
+    }
+
+    /// Refuses a row that may be no record, unless the user has said which rows are headers, and so that the others are data.
+    fn doubt_record(&self, what: &str) -> Result<(), String> {
+        if self.options.is_joined.is_none() {
+            return Err(format!(
+                "the row looks like {what}; remove it, or choose with --headers first or --headers joined, which take every row but the headers for a record"
+            ));
+        }
+        self.warn(&format!(
+            "the row looks like {what}, but is read as a record; remove it if it is none"
+        ));
+        Ok(())
     }
 
     fn adopt(&mut self, mut header: TableHeader) {
@@ -160,13 +177,18 @@ impl RowJudge {
                 && (header.dialect.delimiter() != b','
                     || lines().count() + header.columns.len() > 4))
         {
-            self.options.notes.warn(place, "a quoted cell has lines that look like rows, and is stored as one cell; choose with --quotes text or --quotes csv");
+            self.hides_rows = true;
         }
         is_certain
     }
 
     pub fn judge(&mut self, row: &SplitRow<'_>, after: &[u8]) -> io::Result<Option<InputRecord>> {
         self.place.number += 1;
+        if std::mem::take(&mut self.hides_rows) {
+            return Ok(Some(self.record(Err(
+                "a quoted cell has lines that look like rows; choose with --quotes text or --quotes csv".to_owned(),
+            ))));
+        }
         if row.has_stray_quote && row.spans_lines() {
             return Err(unreadable(format!("{}: {STRAY_QUOTE}", self.place)));
         }
@@ -193,13 +215,24 @@ impl RowJudge {
             }
             return Ok(None);
         }
-        if let Some(what) = self.decoration(row, &line, after) {
-            self.options.notes.ignore(self.place, what);
-            return Ok(None);
+        match self.decoration(row, &line, after) {
+            Ok(None) => {}
+            Ok(Some(what)) => {
+                self.options.notes.ignore(self.place, what);
+                return Ok(None);
+            }
+            Err(doubt) => return Ok(Some(self.record(Err(doubt)))),
         }
         if let Some(header) = self.further_header(row, after) {
             // Only a byte order mark proves that the same names are no data.
-            if !row.words().eq(self.header.names()) || !row.written.starts_with(BYTE_ORDER_MARK) {
+            let is_marked: bool = row.written.starts_with(BYTE_ORDER_MARK);
+            // In a list, one word is all the evidence that there is.
+            if header.columns.len() == 1 && !is_marked && self.options.is_joined.is_none() {
+                return Ok(Some(self.record(Err(
+                    "the row may be a record or another header; choose with --headers first or --headers joined".to_owned(),
+                ))));
+            }
+            if !row.words().eq(self.header.names()) || !is_marked {
                 self.options
                     .notes
                     .ignore(self.place, "without --headers first, further header rows");
@@ -207,10 +240,11 @@ impl RowJudge {
             self.adopt(header);
             return Ok(None);
         }
-        self.doubt_quoting(row);
-        let mut text = self.object(row);
+        let mut text: Result<String, String> = self.doubt_quoting(row).and_then(|()| {
+            let object: String = self.object(row)?;
+            self.doubt(row, &line).map(|()| object)
+        });
         if text.is_ok() {
-            self.doubt(row, &line);
             self.numeric.resize(self.header.columns.len(), true);
             for (is_numeric, cell) in self.numeric.iter_mut().zip(&row.cells) {
                 *is_numeric = *is_numeric && is_json_number(&cell.trimmed());
@@ -222,14 +256,18 @@ impl RowJudge {
                     .to_owned(),
             );
         }
+        Ok(Some(self.record(text)))
+    }
+
+    fn record(&self, text: Result<String, String>) -> InputRecord {
         let origin = RecordOrigin::Table {
             delimiter: self.header.dialect.delimiter(),
         };
-        Ok(Some(InputRecord {
+        InputRecord {
             place: self.place,
             origin,
             text,
-        }))
+        }
     }
 
     /// In a list, quotes or spaces alone can be a value. Spreadsheets write rows of empty cells below a table.
@@ -293,15 +331,20 @@ impl RowJudge {
     }
 
     /// What kind of row this is, if it has no data.
-    fn decoration(&self, row: &SplitRow<'_>, line: &str, after: &[u8]) -> Option<&'static str> {
+    fn decoration(
+        &self,
+        row: &SplitRow<'_>,
+        line: &str,
+        after: &[u8],
+    ) -> Result<Option<&'static str>, String> {
         let fits = self.header.fits(row);
         if line.starts_with("#TYPE ")
             || (!fits && row.cells.len() < self.header.columns.len() && is_comment(line))
         {
-            return Some("comments");
+            return Ok(Some("comments"));
         }
         if row.cells.len() == 1 && is_row_count(line) {
-            return Some("row counts");
+            return Ok(Some("row counts"));
         }
         let is_lone = self.header.columns.len() > 1
             && row.words().nth(1).is_none()
@@ -325,46 +368,44 @@ impl RowJudge {
                 .is_some()
             {
                 if may_be_record {
-                    self.warn(
-                        "the row may be a title, but is read as a record; remove it if it is none",
-                    );
+                    return self.doubt_record("a title").map(|()| None);
                 }
-                return (!may_be_record).then_some("titles above a further header");
+                return Ok(Some("titles above a further header"));
             }
             if next.words().nth(1).is_some() {
                 break;
             }
         }
-        None
+        Ok(None)
     }
 
-    /// Warns of a row that is stored, but may have been meant otherwise.
-    fn doubt(&self, row: &SplitRow<'_>, line: &str) {
+    /// Refuses a row that has the cells of a record, but may have been meant otherwise.
+    fn doubt(&self, row: &SplitRow<'_>, line: &str) -> Result<(), String> {
         let first = row.words().next().unwrap_or_default().to_lowercase();
+        // A key that is missing has an error of its own.
+        let is_name = |key: usize| !matches!(row.cells[key].trimmed().as_str(), "" | r"\N");
         let is_wordy = self
             .key_column()
-            .is_some_and(|key| self.lacks_number(row, key))
+            .is_some_and(|key| self.lacks_number(row, key) && is_name(key))
             && !line.contains(char::is_numeric);
         if TOTALS.contains(&first.trim_end_matches(':')) {
-            self.warn(
-                "the row looks like a total, but is read as a record; remove it if it is none",
-            );
+            self.doubt_record("a total")
         } else if is_comment(line) {
-            self.warn(
-                "the row looks like a comment, but is read as a record; remove it if it is none",
-            );
+            self.doubt_record("a comment")
         } else if self.options.is_joined != Some(false)
             && (is_wordy
                 || self
                     .names
                     .resemble(row, &self.options.columns, self.key_column()))
         {
-            self.warn("the row looks like a header, but is read as a record; choose with --headers first, or with --headers joined if it has the named fields");
+            self.doubt_record("a header")
+        } else {
+            Ok(())
         }
     }
 
-    /// Warns of quotes and backslashes that may have been meant otherwise.
-    fn doubt_quoting(&self, row: &SplitRow<'_>) {
+    /// Refuses quotes and backslashes that may have been meant otherwise, unless the user has said what they mean.
+    fn doubt_quoting(&self, row: &SplitRow<'_>) -> Result<(), String> {
         let has = |is_odd: fn(&SplitCell<'_>) -> bool| row.cells.iter().any(is_odd);
         if self.options.has_escapes {
             if has(|cell| cell.written == b"NULL") {
@@ -381,11 +422,11 @@ impl RowJudge {
             }
         }
         if self.options.has_quotes.is_some() {
-            return;
+            return Ok(());
         }
         // A program that doubles quotes writes no escapes.
         if has(|cell| seem_escapes(cell.written) && !(cell.is_quoted && cell.text.contains('"'))) {
-            self.warn("backslashes are read as text, which is right for CSV, but MySQL and PostgreSQL's text format write escapes so; choose with --quotes backslash, or else --quotes text or --quotes csv");
+            return Err("a backslash is text in CSV, but begins an escape in the text formats of MySQL and PostgreSQL; choose with --quotes backslash, or else --quotes text or --quotes csv".to_owned());
         }
         let is_needless = |inside: &str| {
             !inside.is_empty() && !inside.contains(['"', ',', ';', '|', '\t', '\r', '\n'])
@@ -393,13 +434,12 @@ impl RowJudge {
         // Database shells write these two delimiters, and no quotes.
         let delimiter = self.header.dialect.delimiter();
         if !b"\t|".contains(&delimiter) || self.header.is_quoted {
-            return;
+            return Ok(());
         }
         if row.quoted().any(is_needless) {
-            self.warn(
-                "the quotes around a cell are removed; choose with --quotes text or --quotes csv",
-            );
+            return Err("the quotes around a cell may be part of it; choose with --quotes text or --quotes csv".to_owned());
         }
+        Ok(())
     }
 
     fn object(&self, row: &SplitRow<'_>) -> Result<String, String> {
@@ -417,14 +457,13 @@ impl RowJudge {
         }
         let has_late_quote = self.options.trims.is_none()
             && self.header.dialect.has_quotes
+            && !self.header.dialect.is_padded
             && row
                 .cells
                 .iter()
                 .any(|it| !it.is_quoted && it.written.starts_with(b" \""));
         if has_late_quote {
-            self.warn(
-                "a quote after a space is read as text; choose with --spaces trim or --spaces keep",
-            );
+            return Err("a quote after a space may enclose its cell, or be text; choose with --spaces trim or --spaces keep".to_owned());
         }
         if !self.header.fits(row) {
             let columns = self.header.columns.len();

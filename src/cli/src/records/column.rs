@@ -1,10 +1,12 @@
 //! Reads the values for a counter, `max` or `min` in the light of the others in their column.
 //!
-//! A table cannot say that a cell is a number, and as a string an offer beats every number for good.
+//! A table cannot say that a cell is a number, and an offer cannot be taken back.
 //!
-//! Invariant: unless the user asked for text, a column that mixes numbers and strings gives an error or a warning.
+//! Invariant: unless the user asked for text, a value that would not be compared as it reads is refused.
 
-use super::number::{is_abbreviated, is_null_marker, localised};
+use super::number::{
+    ABBREVIATED_DIGITS_MIN, is_abbreviated, is_null_marker, localised, written_out,
+};
 use crate::lines::fields::{Scalar, is_json_number};
 use crate::lines::record::RecordOrigin;
 use serde_json::Value;
@@ -27,8 +29,6 @@ pub enum NumberStyle {
 pub struct ValueColumn {
     style: NumberStyle,
     numbers: u64,
-    /// Not all of them are cells or strings.
-    has_json_number: bool,
     dates: u64,
     words: u64,
     /// Some value can only be read with this decimal mark.
@@ -60,7 +60,6 @@ impl ValueColumn {
             ValueKind::Word => self.words += 1,
             ValueKind::Missing => {}
         }
-        self.has_json_number |= value.is_number;
         let [point, comma] = ['.', ','].map(|mark| localised(&value.text, mark).is_some());
         self.needs_point |= point && !comma && !value.is_number && !is_abbreviated(&value.text);
         self.needs_comma |= comma && !point;
@@ -99,11 +98,18 @@ impl ValueColumn {
         let string = Value::from(value.text.as_str()).to_string();
         let is_cell = matches!(origin, RecordOrigin::Table { .. });
         let is_open = self.style == NumberStyle::Unknown;
-        let is_mixed =
-            is_open && self.numbers > 0 && self.dates + self.words > self.refused_words(is_cell);
-        if is_mixed {
-            warn(&format!(
-                "the values mix numbers and strings, and every string is greater than every number; {CHOICE}"
+        // Of two kinds of values in one column, the rarer one is refused.
+        let strings: u64 = self.dates + self.words;
+        let is_mixed: bool = is_open && self.numbers > 0 && strings > 0;
+        let kind = ValueKind::new(text);
+        let is_rarer: bool = match kind {
+            ValueKind::Number => self.numbers < strings,
+            ValueKind::Date | ValueKind::Word => self.numbers >= strings,
+            ValueKind::Missing => true,
+        };
+        if is_mixed && is_rarer {
+            return Err(format!(
+                "the values mix numbers and strings, which cannot be compared; {CHOICE}"
             ));
         }
         if value.is_number {
@@ -120,59 +126,30 @@ impl ValueColumn {
         if is_cell && is_json_number(text) {
             let has_commas = *origin == RecordOrigin::Table { delimiter: b',' };
             if is_ambiguous(text) && (self.needs_comma || !(has_commas || self.needs_point)) {
-                warn(&format!(
-                    "a number such as 1.200 is read as 1.2, not as 1200; {CHOICE}"
+                return Err(format!(
+                    "a number such as 1.200 may be 1.2 or 1200; {CHOICE}"
                 ));
-            } else if is_abbreviated(text) {
-                warn("a number such as 1.23E+15 may have lost digits in a spreadsheet");
+            }
+            let is_long =
+                |plain: String| plain.len() >= ABBREVIATED_DIGITS_MIN && !plain.contains('.');
+            if is_abbreviated(text) && written_out(text).is_none_or(is_long) {
+                return Err("a number such as 1.23E+15 may have lost digits; write it in full, or give --numbers decimal-point".to_owned());
             }
             return Ok(text.to_owned());
         }
-        let kind = ValueKind::new(text);
-        let is_refused = match kind {
-            _ if is_cell && is_almost_number(text) => true,
-            _ if !is_cell && !self.has_json_number => false,
-            ValueKind::Number => !is_json_number(text) && self.numbers > self.words,
-            ValueKind::Missing => self.numbers + self.dates > self.words,
-            ValueKind::Word => self.refused_words(is_cell) > 0,
-            // Without a year or a time, it is a range, or what a spreadsheet made of one: `2-Jan`.
-            ValueKind::Date => {
-                is_cell
-                    && text.len() < "2026-01".len()
-                    && !text.contains(':')
-                    && self.numbers > self.dates + self.words
-            }
-        };
-        if is_refused {
-            return Err(format!(
-                "the value is not a number such as -1200.5, and as a string it would be greater than every number; {CHOICE}"
-            ));
-        }
-        if matches!(kind, ValueKind::Number | ValueKind::Missing)
+        let fault: &str = if matches!(kind, ValueKind::Number | ValueKind::Missing)
+            || (is_cell && is_almost_number(text))
             || (kind == ValueKind::Word && has_unit(text))
         {
-            warn(&format!(
-                "a value that looks like a number or a missing one is compared as a string; {CHOICE}"
-            ));
+            "the value is not a number such as -1200.5, and would be compared as a string"
         } else if is_unsortable_date(text) {
-            warn(
-                "dates and times are compared as strings, so they need the year first and all their digits, as in 2026-01-31 09:05",
-            );
+            "dates and times are compared as strings, so they need the year first and all their digits, as in 2026-01-31 09:05"
         } else if self.dates >= self.words.max(1) && !text.contains(char::is_numeric) {
-            warn(
-                "a word among dates is compared as a string, and so is later than all of them; remove it if it stands for no date",
-            );
-        }
-        Ok(string)
-    }
-
-    /// Words among at least as many numbers are remarks, unless JSON says that they are strings.
-    fn refused_words(&self, is_cell: bool) -> u64 {
-        if is_cell && self.numbers >= self.words {
-            self.words
+            "a word among dates would be later than all of them; remove it if it stands for no date"
         } else {
-            0
-        }
+            return Ok(string);
+        };
+        Err(format!("{fault}; {CHOICE}"))
     }
 
     /// None unless the user has given a decimal mark, or the column shows one that matters to this text.

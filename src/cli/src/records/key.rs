@@ -1,9 +1,12 @@
 //! Makes the key of a plain record from its fields.
 //!
-//! Invariant: a key depends on its own record and the options alone. Other records only cause warnings.
+//! Invariant: a key depends on its own record and the options alone. Other records only cause warnings. An id
+//! that its export has damaged, or that can be read in two ways, is refused unless an option says how to read it.
 
 use super::column::NumberStyle;
-use super::number::{is_abbreviated, localised, written_out};
+use super::number::{
+    ABBREVIATED_DIGITS_MIN, is_abbreviated, is_null_marker, is_scientific, localised, written_out,
+};
 use super::time_form::TimeForm;
 use crate::lines::fields::{JsonFields, Scalar, is_json_number};
 use crate::lines::options::MEMBER_NAME;
@@ -15,6 +18,11 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// About 2 MiB of hashes.
 const REMEMBERED_IDS_MAX: usize = 100_000;
+/// Above it, a double no longer holds every integer.
+const EXACT_DOUBLE_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+/// What programs write for a missing id. `NA` and `null` are too often real ones.
+const MISSING_IDS: [&str; 4] = ["NULL", "\\N", "N/A", "NaN"];
+const AS_WRITTEN: &str = "keep it as written with --numbers text";
 
 #[derive(Default)]
 pub struct KeyRecipe<'a> {
@@ -68,7 +76,7 @@ impl<'a> KeyMaker<'a> {
                 _ => fields.require(path)?,
             };
             id = xxh3_64_with_seed(json.as_bytes(), id);
-            let part = self.part(path, json, warn)?;
+            let part = self.part(path, json, origin)?;
             if part.is_empty() {
                 return Err(format!("\"{path}\" is empty"));
             }
@@ -99,57 +107,91 @@ impl<'a> KeyMaker<'a> {
         Ok(key)
     }
 
-    fn part(&self, path: &str, json: &str, warn: &dyn Fn(&str)) -> Result<String, String> {
+    fn part(&self, path: &str, json: &str, origin: &RecordOrigin) -> Result<String, String> {
+        let is_verbatim: bool = self.recipe.numbers == NumberStyle::Text;
         let Some(Scalar { text, is_number }) = Scalar::parse(json) else {
-            return binary(json, warn).ok_or_else(|| no_key_part(path, json));
-        };
-        let numbers = self.recipe.numbers;
-        if is_number
-            && numbers != NumberStyle::Text
-            && let Some(plain) = written_out(&text).filter(|it| *it != text)
-        {
-            // To MongoDB, the double 7.0 is the id 7. Elsewhere 1.10 may be a version.
-            let is_double = json.contains("$numberDouble") || (path == "_id" && json == text);
-            if is_double || is_abbreviated(&text) || numbers != NumberStyle::Unknown {
-                if plain.len() > f64::DIGITS as usize {
-                    warn(&format!(
-                        "\"{path}\" is a floating-point number that may have lost its last digits"
-                    ));
-                }
-                return Ok(plain);
+            let (digits, is_legacy_uuid) = binary(json).ok_or_else(|| no_key_part(path, json))?;
+            if is_legacy_uuid && !is_verbatim {
+                return Err(format!(
+                    "\"{path}\" is a UUID of subtype 3, which the legacy Java and C# drivers show in another byte order; convert it to subtype 4, or keep the stored order with --numbers text"
+                ));
             }
-            warn(&format!(
-                "\"{path}\" has a number such as 7.0, which is kept as written; --numbers decimal-point makes it 7"
-            ));
+            return Ok(digits);
+        };
+        let trimmed: &str = text.trim_matches(is_padding);
+        if !is_verbatim {
+            if is_number && let Some(plain) = written_out(&text).filter(|it| *it != text) {
+                return self.whole_number(path, json, &text, plain);
+            }
+            Self::check_text(path, trimmed, origin)?;
         }
-        if numbers != NumberStyle::Text && is_abbreviated(&text) {
-            warn(&format!(
-                "\"{path}\" has a key such as 1.23E+15, which may have lost digits; export the column as text, or accept it with --numbers text"
-            ));
-        } else if numbers == NumberStyle::Unknown
-            && !is_number
-            && text.ends_with(".0")
-            && is_json_number(&text)
-        {
-            warn(&format!(
-                "\"{path}\" has a key such as 7.0, which differs from the key 7; accept it with --numbers text"
-            ));
-        } else if numbers != NumberStyle::Text && text.starts_with("ObjectId(") {
-            warn(&format!(
-                "\"{path}\" keeps ObjectId(...) around its digits, unlike in an export as JSON; accept it with --numbers text"
-            ));
-        } else if ["NULL", "\\N", "#N/A", "N/A", "NaN"].contains(&text.as_str()) {
-            warn(&format!("\"{path}\" is {text}, which is used as a key"));
-        }
-        let trimmed = text.trim_matches(is_padding);
         match self.recipe.trims {
-            Some(true) => return Ok(trimmed.to_owned()),
-            None if trimmed != text => warn(&format!(
-                "\"{path}\" has spaces around it, which stay in the key; choose with --spaces trim or --spaces keep"
+            Some(true) => Ok(trimmed.to_owned()),
+            None if trimmed != text => Err(format!(
+                "\"{path}\" has spaces around it; choose with --spaces trim or --spaces keep"
             )),
-            _ => {}
+            _ => Ok(text),
         }
-        Ok(text)
+    }
+
+    /// For an id that is `written` as a floating-point number, and is `plain` without its exponent and final zeros.
+    fn whole_number(
+        &self,
+        path: &str,
+        json: &str,
+        written: &str,
+        plain: String,
+    ) -> Result<String, String> {
+        // To MongoDB, the double 7.0 is the id 7. Elsewhere 1.10 may be a version.
+        let is_double: bool = json.contains("$numberDouble") || (path == "_id" && json == written);
+        let is_declared: bool = is_double || self.recipe.numbers != NumberStyle::Unknown;
+        let digits = |number: &str, ends: &[char]| {
+            let start = number.chars().take_while(|it| !ends.contains(it));
+            start.filter(char::is_ascii_digit).count()
+        };
+        let whole_digits: usize = digits(&plain, &['.']);
+        let trusted_digits_max: usize = if is_declared {
+            f64::DIGITS as usize
+        } else {
+            ABBREVIATED_DIGITS_MIN - 1
+        };
+        let is_filled: bool = whole_digits > digits(written, &['e', 'E']).max(trusted_digits_max);
+        let is_exact: bool = plain
+            .parse::<f64>()
+            .is_ok_and(|it| it.abs() < EXACT_DOUBLE_MAX);
+        if is_filled || !is_exact {
+            Err(lost_digits(path))
+        } else if is_declared || is_abbreviated(written) {
+            Ok(plain)
+        } else {
+            Err(format!(
+                "\"{path}\" has a number such as 7.0; make it 7 with --numbers decimal-point, or {AS_WRITTEN}"
+            ))
+        }
+    }
+
+    /// Refuses what a spreadsheet or a database has written in place of an id.
+    fn check_text(path: &str, text: &str, origin: &RecordOrigin) -> Result<(), String> {
+        let is_cell: bool = matches!(origin, RecordOrigin::Table { .. });
+        let is_formula_error: bool =
+            text.starts_with('#') && text.len() > 1 && is_null_marker(text);
+        if is_scientific(text) {
+            Err(lost_digits(path))
+        } else if is_cell && text.ends_with(".0") && is_json_number(text) {
+            Err(format!(
+                "\"{path}\" has a key such as 7.0, which differs from the key 7; export the column as integers, or {AS_WRITTEN}"
+            ))
+        } else if text.starts_with("ObjectId(") {
+            Err(format!(
+                "\"{path}\" has ObjectId(...) around its digits; export JSON instead, or {AS_WRITTEN}"
+            ))
+        } else if is_formula_error || MISSING_IDS.contains(&text) {
+            Err(format!(
+                "\"{path}\" has a mark for a missing value, such as NULL or #N/A; give the record an id, or {AS_WRITTEN}"
+            ))
+        } else {
+            Ok(())
+        }
     }
 
     /// Warns if a part is a time that does not sort among the earlier ones of its field.
@@ -205,8 +247,15 @@ impl<'a> KeyMaker<'a> {
     }
 }
 
-/// Binary data of MongoDB or DynamoDB, as a UUID or in hexadecimal, which keeps its order and has no separator.
-fn binary(json: &str, warn: &dyn Fn(&str)) -> Option<String> {
+fn lost_digits(path: &str) -> String {
+    format!(
+        "\"{path}\" has a number such as 1.23E+15, which may have lost digits; export the column as text, or {AS_WRITTEN}"
+    )
+}
+
+/// Binary data of MongoDB or DynamoDB, as a UUID or in hexadecimal, which keeps its order and has no separator. Also
+/// whether it is a UUID whose byte order depends on the driver that wrote it.
+fn binary(json: &str) -> Option<(String, bool)> {
     let fields = JsonFields::parse(json).ok()?;
     let text = |path| serde_json::from_str::<String>(fields.find(path).ok()??).ok();
     let base64 = text("$binary.base64")
@@ -214,19 +263,14 @@ fn binary(json: &str, warn: &dyn Fn(&str)) -> Option<String> {
         .or_else(|| fields.only().and(text("B")))?;
     let mut digits = hex::encode(STANDARD.decode(base64).ok()?);
     let subtype = text("$binary.subType").or_else(|| text("$type"));
-    if let (32, Some(subtype @ (3 | 4))) =
-        (digits.len(), subtype.and_then(|it| it.parse::<u8>().ok()))
-    {
-        if subtype == 3 {
-            warn(
-                "a UUID of subtype 3 is written in its stored byte order; the legacy Java and C# drivers show another",
-            );
-        }
+    let subtype: Option<u8> = subtype.and_then(|it| it.parse().ok());
+    let is_uuid: bool = digits.len() == 32 && matches!(subtype, Some(3 | 4));
+    if is_uuid {
         for at in [20, 16, 12, 8] {
             digits.insert(at, '-');
         }
     }
-    Some(digits)
+    Some((digits, is_uuid && subtype == Some(3)))
 }
 
 fn no_key_part(path: &str, json: &str) -> String {

@@ -6,6 +6,8 @@ use crate::lines::fields::is_json_number;
 
 /// DynamoDB's numbers reach 1E+125. A greater exponent is not written out.
 const ZEROS_MAX: u64 = 130;
+/// Excel abbreviates a number from this many digits on.
+pub const ABBREVIATED_DIGITS_MIN: usize = 12;
 const CURRENCIES: &str = "$€£¥₹₩₽₺₪";
 const NULL_MARKERS: [&str; 18] = [
     "",
@@ -86,6 +88,13 @@ pub fn written_out(number: &str) -> Option<String> {
 /// Whether it has the form `1.23E+15`, in which a spreadsheet saves only the first digits of a long number.
 pub fn is_abbreviated(text: &str) -> bool {
     (text.contains("E+") || text.contains("e+")) && is_json_number(&text.replace(',', "."))
+}
+
+/// The same, or another program's spelling of it, such as `1.23E15`. `1e3` may as well be a code.
+pub fn is_scientific(text: &str) -> bool {
+    let number: String = text.replace(',', ".");
+    is_abbreviated(text)
+        || (number.contains('.') && number.contains(['e', 'E']) && is_json_number(&number))
 }
 
 /// The JSON for a number such as `1.200,50 €` or `(12)`, whose decimal mark is known.

@@ -10,7 +10,7 @@ use super::line::{ImportRecord, RecordExpiry};
 use crate::arguments::data::{
     HeadersChoice, IfExists, ImportArgs, LifetimeUnit, NumbersChoice, QuotesChoice, SpacesChoice,
 };
-use crate::lines::fields::{FieldBytes, JsonFields, Scalar};
+use crate::lines::fields::{FieldBytes, JsonFields, Scalar, is_json_number};
 use crate::lines::notes::InputNotes;
 use crate::lines::options::InputOptions;
 use crate::lines::record::{
@@ -114,7 +114,7 @@ impl<'a> RecordParser<'a> {
             record
                 .values
                 .iter()
-                .try_for_each(|it| check_unit(it.expiry, &warn))?;
+                .try_for_each(|it| check_unit(it.expiry))?;
             record
         } else {
             self.plain(line, place, origin, &warn)?
@@ -209,6 +209,14 @@ impl<'a> RecordParser<'a> {
             return Ok(RecordExpiry::Never);
         }
         if at <= now_ms() && ttl_ms.is_none() {
+            // As seconds since 1970, a week in milliseconds is in 1989.
+            let is_count: bool = !json.contains("$date")
+                && Scalar::parse(json).is_some_and(|it| is_json_number(it.text.trim()));
+            if is_count && at.saturating_add(TTL_MS_MAX) < now_ms() {
+                return Err(format!(
+                    "\"{path}\" is a duration, or a time more than ten years ago; give --lifetime-in for a duration, or remove the record"
+                ));
+            }
             let fate = match self.arguments.if_exists {
                 Some(IfExists::Replace) => "delete their keys",
                 _ => "are left out",
@@ -330,7 +338,7 @@ fn lifetime(
 }
 
 /// Refuses an `expires_at_ms` that was not meant in milliseconds.
-fn check_unit(expiry: RecordExpiry, warn: &dyn Fn(&str)) -> Result<(), String> {
+fn check_unit(expiry: RecordExpiry) -> Result<(), String> {
     let fault = match expiry {
         RecordExpiry::AtMs(at) if EPOCH_SECONDS.contains(&at) => {
             "seems to be in seconds; multiply it by 1000"
@@ -339,10 +347,7 @@ fn check_unit(expiry: RecordExpiry, warn: &dyn Fn(&str)) -> Result<(), String> {
             "is more than ten years ahead; use null for no expiry"
         }
         RecordExpiry::AtMs(at) if at < EPOCH_SECONDS.start => {
-            warn(
-                "\"expires_at_ms\" is in 1970, so the record is not imported; use \"ttl_ms\" for a duration, and null for no expiry",
-            );
-            return Ok(());
+            "is in 1970; use \"ttl_ms\" for a duration, and null for no expiry"
         }
         _ => return Ok(()),
     };

@@ -72,16 +72,18 @@ fn quotes_swallow_no_row_unnoticed() {
     let cases = [
         ("", "id\tv\n1\t\"a\n2\tb\n3\t5\"\n4\td\n", "1=\"a|2=b|3=5\"|4=d", "--quotes"),
         ("--quotes csv", "id\tv\n1\t\"a\n2\tb\"\n", "1=a\n2\tb", ""),
-        ("", "id,v\n1,\"a\n2,5\"\n", "1=a\n2,5", "--quotes text"),
-        ("", "id,v\n1,\"a\n2,b,c\n3\"", "1=a\n2,b,c\n3", "--quotes text"),
+        ("", "id,v\n1,\"a\n2,5\"\n", "!", "--quotes text"),
+        ("--quotes csv", "id,v\n1,\"a\n2,5\"\n", "1=a\n2,5", ""),
+        ("", "id,v\n1,\"a\n2,b,c\n3\"", "!", "--quotes text"),
         ("--quotes text", "id;v\n1;\"a\n2;5\"\n", "1=\"a|2=5\"", ""),
         ("", "id,v\n1,\"Main St\nSalem, OR\"\n2,5\" disk", "1=Main St\nSalem, OR|2=5\" disk", ""),
         ("", "id\tv\r\n1\t\"a\n\n\"\"b\"\"\"\r\n", "1=a\n\n\"b\"", ""),
-        ("", "id\tv\n1\t\"Heroes\"\n", "1=Heroes", "--quotes text"),
+        ("", "id\tv\n1\t\"Heroes\"\n", "!", "--quotes text"),
+        ("--quotes csv", "id\tv\n1\t\"Heroes\"\n", "1=Heroes", ""),
         ("", "id\tv\n1\t\"Al\" Y\n2\tb", "!|2=b", "--quotes text"),
-        ("", "id|v\n1|\"Bert\"\n", "1=Bert", "--quotes text"),
-        ("", "id,v\nanna,\"a\nbert2,b\"\n", "anna=a\nbert2,b", "--quotes text"),
-        ("", "id\tv\tx\nA\t\"a\tx\nC1\tb\nD2\t1\"\ty\n", "A=a\tx\nC1\tb\nD2\t1", "--quotes text"),
+        ("", "id|v\n1|\"Bert\"\n", "!", "--quotes text"),
+        ("", "id,v\nanna,\"a\nbert2,b\"\n", "!", "--quotes text"),
+        ("", "id\tv\tx\nA\t\"a\tx\nC1\tb\nD2\t1\"\ty\n", "!", "--quotes text"),
         ("", "v,id\n\"Main St\nSalem\",a\n", "a=Main St\nSalem", ""),
     ];
     check(None, ID_AND_V, &cases);
@@ -92,19 +94,20 @@ fn escapes_of_a_database_are_named_and_read_on_request() {
     let file = "id\tv\n1\tC:\\\\a\n2\t\\N\n3\t\"x\\ny\"\n4\ta\\";
     #[rustfmt::skip]
     let cases = [
-        ("", file, "1=C:\\\\a|2=\\N|3=x\\ny|4=a\\", "--quotes backslash"),
+        ("", file, "!|!|!|!", "--quotes backslash"),
+        ("--quotes csv", file, "1=C:\\\\a|2=\\N|3=x\\ny|4=a\\", ""),
         ("--quotes backslash", file, "1=C:\\a|!|3=\"x\ny\"|!", "\"v\" is null"),
         ("", "id\tv\n1\tC:\\Users", "1=C:\\Users", ""),
     ];
     check(None, ID_AND_V, &cases);
     #[rustfmt::skip]
     let unnamed = [
-        ("", "\"id\",\"v\"\n\"1\",\\N\n", "1=\\N", "--quotes backslash"),
-        ("", "\"id\",\"v\"\n\"1\",\"a\\\nb\"\n", "1=a\\\nb", "--quotes backslash"),
-        ("", "id,v\n1,a\\nb\n", "1=a\\nb", "--quotes backslash"),
+        ("", "\"id\",\"v\"\n\"1\",\\N\n", "!", "--quotes backslash"),
+        ("", "\"id\",\"v\"\n\"1\",\"a\\\nb\"\n", "!", "--quotes backslash"),
+        ("", "id,v\n1,a\\nb\n", "!", "--quotes backslash"),
         ("", "id,v\n1,\"\"\"a\\nb\"\"\"\n", "1=\"a\\nb\"", ""),
         ("", "id,v\n1,a\\,b\n", "!", "--quotes backslash"),
-        ("", "id,v\n1,a\\,\n", "1=a\\", "--quotes backslash"),
+        ("", "id,v\n1,a\\,\n", "!", "--quotes backslash"),
         ("", "id|v\n1|a\nb\n", "1=a|!", "1 cell, and the header 2; if a cell has a line break"),
     ];
     check(None, ID_AND_V, &unnamed);
@@ -160,7 +163,7 @@ fn a_list_loses_no_value_that_looks_blank() {
     let cases = [
         ("", "v\na\n\"\"\n\n \nb\n", "a=a|!|b=b", "empty"),
         ("--spaces keep", "v\na\n\n \nb\n\u{1a}", "a=a| = |b=b", ""),
-        ("--quotes backslash", "v\na\n \n", "a=a| = ", "--spaces"),
+        ("--quotes backslash", "v\na\n \n", "a=a|!", "--spaces"),
     ];
     check(None, "--key-field v --value-field v", &cases);
 }
@@ -170,19 +173,27 @@ fn a_further_header_with_numbers_or_other_spellings_is_noticed() {
     let years = "id,2024,2025\na,1,2\nid,2025,2026\nb,4,3";
     #[rustfmt::skip]
     let cases = [
-        ("", years, "a=2|id=2026|b=3", "--headers joined"),
+        ("", years, "a=2|!|b=3", "--headers joined"),
         ("--headers joined", years, "a=2|b=4", "another header"),
-        ("", "id,2024,2025\na,1,2\n2026,id,2025", "a=2|2026=2025", "--headers joined"),
+        ("", "id,2024,2025\na,1,2\n2026,id,2025", "a=2|!", "--headers joined"),
         ("", "id,2024,2025\na,2024,2025", "a=2025", ""),
     ];
     check(None, "--key-field id --value-field 2025", &cases);
     #[rustfmt::skip]
     let cases = [
-        ("", "email,first,last\na,b,c\nE-Mail,Last Name,firstName", "a=b|E-Mail=Last Name", "looks like a header"),
+        ("", "email,first,last\na,b,c\nE-Mail,Last Name,firstName", "a=b|!", "looks like a header"),
         ("", "email,first,last\na@mail.example,Ann,Last", "a@mail.example=Ann", ""),
     ];
     check(None, "--key-field email --value-field first", &cases);
-    let list = [("", "word\na\nword\nb", "a=a|b=b", "--headers first")];
+    let list = [
+        ("", "word\na\nword\nb", "a=a|!|b=b", "--headers first"),
+        (
+            "--headers first",
+            "word\na\nword\nb",
+            "a=a|word=word|b=b",
+            "",
+        ),
+    ];
     check(None, "--key-field word --value-field word", &list);
 }
 
@@ -206,29 +217,30 @@ fn each_part_of_joined_tables_is_read_by_its_own_header() {
     let cases = [
         ("", "id,x,v\n1,0,a\nv,id\nb,2", "1=a|2=b", "another header"),
         ("", "id,v\n1,av,id\nb,2", "!|2=b", "line end"),
-        ("", "id,v\nID,Idaho\n7,id", "ID=Idaho|7=id", "looks like a header"),
-        ("", "id,v\nid,Indonesian", "id=Indonesian", "looks like a header"),
+        ("", "id,v\nID,Idaho\n7,id", "!|7=id", "looks like a header"),
+        ("", "id,v\nid,Indonesian", "!", "looks like a header"),
+        ("--headers first", "id,v\nid,Indonesian", "id=Indonesian", ""),
     ];
     check(None, ID_AND_V, &cases);
 }
 
 #[test]
-fn a_row_that_may_be_data_is_stored() {
+fn a_row_that_may_be_data_is_stored_or_reported() {
     #[rustfmt::skip]
     let cases = [
-        ("", "id,v,x\na,b,c\nd,id,V\ne,f,g", "a=b|d=id|e=f", "--headers joined"),
+        ("", "id,v,x\na,b,c\nd,id,V\ne,f,g", "a=b|!|e=f", "--headers joined"),
         ("--headers joined", "id,v,x\na,b,c\nd,id,V\ne,f,g", "a=b|f=g", "another header"),
         ("", "id,v,x\n1,b,c\nd,ID,v\ne,2,g", "1=b|2=g", "another header"),
-        ("", "id,v\na,b\nId,V", "a=b|Id=V", "--headers"),
+        ("", "id,v\na,b\nId,V", "a=b|!", "--headers"),
         ("--headers first", "id,v\na,b\nv,id\nc,d", "a=b|v=id|c=d", ""),
-        ("", "id,v\n1,a\nname,nr\nb,2", "1=a|name=nr|b=2", "looks like a header"),
+        ("", "id,v\n1,a\nname,nr\nb,2", "1=a|!|b=2", "looks like a header"),
         ("", "id,v\na,lost, v, id\nb,c", "!|b=c", "4 cells"),
-        ("", "Report\nid,v\na,x\nb,\nid,v\nc,y", "a=x|b=|c=y", "may be a title"),
+        ("", "Report\nid,v\na,x\nb,\nid,v\nc,y", "a=x|!|c=y", "like a title"),
         ("", "id,v\n--,\n1,\"a\"", "--=|1=a", ""),
         ("", "id,v\n--,--\n1,\"a, b\"", "1=a, b", "--headers first"),
         ("", "id,v\n# of users,1,200", "!", "3 cells"),
-        ("", "id\tv\nmake\t\"all:\n\tcc\"", "make=all:\n\tcc", "--quotes"),
-        ("", "id\tv\na\t\"a\nb7\tc\"", "a=a\nb7\tc", "--quotes"),
+        ("", "id\tv\nmake\t\"all:\n\tcc\"", "!", "--quotes"),
+        ("", "id\tv\na\t\"a\nb7\tc\"", "!", "--quotes"),
     ];
     check(None, ID_AND_V, &cases);
 }
@@ -254,15 +266,15 @@ fn layout_of_a_table_is_not_data() {
     let cases = [
         ("", "v, id\nAnna, 7\n\" a\", \"8,9\"", "7=Anna|8,9= a", "--spaces keep"),
         ("--spaces keep", "v, id\nAnna, 7", " 7=Anna", ""),
-        ("", "v,id\n a,7\u{a0}", "7\u{a0}= a", "--spaces trim"),
+        ("", "v,id\n a,7\u{a0}", "!", "--spaces trim"),
         ("--spaces trim", "v,id\n a,\t7\u{a0}", "7=a", ""),
         ("", "Users,\n,\nid,v\n1,a\nMore,\nid,v\n2,", "1=a|2=", "above a header"),
         ("", "#TYPE X\n\"id\",\"v\"\n\"1\",\"a\"\n# end", "1=a", "row 4: warning: comments"),
         ("", " id | v\n----+----\n  1 | \"a\n(1 row)\n", "1=\"a", "row counts"),
         ("", "id,v\n--,-\n  1,a \n\n(1 rows affected)", "1=a", "row counts"),
-        ("", "id,v\n#fff,a\nTotal,3\n4", "#fff=a|Total=3|!", "a total"),
-        ("", "id,v\n1.23E+15,a", "1.23E+15=a", "lost digits"),
-        ("", "id,v\nObjectId(5f),a", "ObjectId(5f)=a", "ObjectId"),
+        ("", "id,v\n#fff,a\nTotal,3\n4", "#fff=a|!|!", "a total"),
+        ("--headers first", "id,v\na,1\nTotal,3", "a=1|Total=3", "a total"),
+        ("", "id,v\n1, \"a\"", "!", "--spaces"),
         ("", "# columns: x,v,id\n# more\nid,v,x\n1,a,b", "1=a", "row 1: warning: rows above"),
         ("", "Sorted by:,v,id\nid,v,x\n1,a,b", "1=a", "above a header"),
         ("", "Name:,Sales\nDate:,2026-01-01\n\nid,v\n1,a", "1=a", "above a header"),
@@ -281,21 +293,23 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
             check(
                 Some(shape),
                 ID_AND_V,
-                &[("", &table, "!|b=1|c=2|d=3|!", "--numbers")],
+                &[("--quotes csv", &table, "!|b=1|c=2|d=3|!", "--numbers")],
             );
         }
     }
     #[rustfmt::skip]
     let offers = [
-        ("", r#"[{"id":1,"v":"N/A"},{"id":2,"v":5},{"id":3,"v":"7"}]"#, r#"!|2=5|3="7""#, "as a string"),
+        ("", r#"[{"id":1,"v":"N/A"},{"id":2,"v":5},{"id":3,"v":"7"}]"#, "!|2=5|!", "as a string"),
         ("", "id,v\na,2026-01-31\nb,NULL", "a=\"2026-01-31\"|!", "--numbers"),
-        ("", "id,v\na,2026-01-31\nb,TBD", "a=\"2026-01-31\"|b=\"TBD\"", "word among dates"),
+        ("", "id,v\na,2026-01-31\nb,TBD", "a=\"2026-01-31\"|!", "word among dates"),
         ("", "id,v\na,Anna\nb,Bert", "a=\"Anna\"|b=\"Bert\"", ""),
-        ("", r#"{"id":1,"v":"007"}"#, r#"1="007""#, "as a string"),
+        ("", r#"{"id":1,"v":"007"}"#, "!", "as a string"),
+        ("", "id,v\na,Anna\nb,Bert\nc,7", "a=\"Anna\"|b=\"Bert\"|!", "mix numbers and strings"),
+        ("", "id,v\na,1.23457E+15\nb,1.25E+01", "!|b=1.25E+01", "lost digits"),
         ("", "id,v\na,1.200", "a=1.200", ""),
-        ("", "id,v\na,1.250\nb,\"1,2\"", "a=1.250|!", "--numbers"),
+        ("", "id,v\na,1.250\nb,\"1,2\"", "!|!", "--numbers"),
         ("", "id,v\na,1\nb,2\nc,2-Jan", "a=1|b=2|!", "--numbers"),
-        ("", "id;v\na;1.200", "a=1.200", "decimal-comma"),
+        ("", "id;v\na;1.200", "!", "decimal-comma"),
         ("", "id;v\na;1.200\nb;3,5", "a=1200|b=3.5", "decimal mark"),
         ("--numbers decimal-comma", "id;v\na;1.200 €\nb;1.5", "a=1200|!", "-1200,5"),
         ("--numbers decimal-point", "id;v\na;($1,200.50)\nb;1,5", "a=-1200.5|!", "-1200.5"),
@@ -311,11 +325,15 @@ fn an_odd_value_among_numbers_is_refused_wherever_it_stands() {
     ] {
         for date in dates.split('|') {
             let file = format!("id,v\na,{date}");
-            let stored = format!("a=\"{date}\"");
+            let text = format!("a=\"{date}\"");
+            let stored = if message.is_empty() { &text } else { "!" };
             check(
                 Some(ViewShape::Offer),
                 ID_AND_V,
-                &[("", &file, &stored, message)],
+                &[
+                    ("", &file, stored, message),
+                    ("--numbers text", &file, &text, ""),
+                ],
             );
         }
     }
@@ -388,6 +406,7 @@ fn records_are_found_inside_an_object_with_all_their_digits() {
         (ID_AND_V, r#"{"a":{"users":{"x":{"id":1}}}}"#, "!", "--records a.users"),
         ("--records . --key-field @key", r#"{"x": {"v": 1}, "y": 2}"#, r#"x={"v":1}|y=2"#, ""),
         ("--records a --key-field @key", r#"{"a":[null,5,null,6]}"#, "1=5|3=6", "nulls"),
+        (ID_AND_V, r#"{"rows":[{"id":1,"v":2}],"more":[{"ID":3}]}"#, "1=2|!", "may be records too"),
         ("--records row --key-field id", r#"{"rows":[{"id":1}]}"#, "!", "check --records"),
     ];
     check(None, "", &cases);
@@ -398,9 +417,14 @@ fn ids_become_the_keys_that_their_database_shows() {
     #[rustfmt::skip]
     let cases = [
         ("", r#"{"$binary":{"base64":"ABEiM0RVZneImaq7zN3u/w==","subType":"04"}}"#, "00112233-4455-6677-8899-aabbccddeeff=0", ""),
-        ("", r#"{"$binary":"ABEiM0RVZneImaq7zN3u/w==","$type":"03"}"#, "00112233-4455-6677-8899-aabbccddeeff=0", "byte order"),
+        ("", r#"{"$binary":"ABEiM0RVZneImaq7zN3u/w==","$type":"03"}"#, "!", "byte order"),
+        ("--numbers text", r#"{"$binary":"ABEiM0RVZneImaq7zN3u/w==","$type":"03"}"#, "00112233-4455-6677-8899-aabbccddeeff=0", ""),
         ("", r#"{"B":"AP8="} 1.234567E+06 {"$numberDouble":"7.0"}"#, "00ff=0|1234567=0|7=0", ""),
-        ("", "1.10", "1.10=0", "kept as written"),
+        ("", "1.10 7.0", "!|!", "--numbers decimal-point"),
+        ("--numbers text", "1.10 1.23457E+15", "1.10=0|1.23457E+15=0", ""),
+        ("--numbers decimal-point", "7.0 1.7E+12 1.23457E+15", "7=0|1700000000000=0|!", "lost digits"),
+        ("", "1.23457E+15 1.23457e15 1.23457E+11 1.2345678901234567e+18", "!|!|!|!", "lost digits"),
+        ("", r#"1.234567890123456E+15 {"$numberDouble":"1.7E+12"} "7.0""#, "1234567890123456=0|1700000000000=0|7.0=0", ""),
         ("", r#"7 "7""#, "7=0|7=0", "same key"),
         ("--key-field id", "9 10", "9/9=0|10/10=0", "--key-digits"),
         ("--key-digits 2", r#"{"N":"9"} 0.25 10 100 -1"#, "09=0|00.25=0|10=0|!|!", "raise --key-digits"),
@@ -412,6 +436,32 @@ fn ids_become_the_keys_that_their_database_shows() {
         );
         check(None, ID_AND_V, &[(options, &file, keys, message)]);
     }
+}
+
+#[test]
+fn an_id_that_its_export_has_damaged_is_refused_unless_it_is_declared_text() {
+    let damaged = "1.23457E+15 1,23457E+15 1.23457E15 1E+15 7.0 ObjectId(5f) NULL #N/A #REF!";
+    for id in damaged.split(' ') {
+        let file = format!("id;v\n{id};a\n1e3;b\nNA;3");
+        let kept = format!("{id}=a|1e3=b|NA=3");
+        let cases = [
+            ("", file.as_str(), "!|1e3=b|NA=3", "--numbers text"),
+            (
+                "--spaces trim",
+                &file.replace(";a", " ;a"),
+                "!|1e3=b|NA=3",
+                "--numbers text",
+            ),
+            ("--numbers text", &file, &kept, ""),
+        ];
+        check(None, ID_AND_V, &cases);
+    }
+    #[rustfmt::skip]
+    let exported = [
+        ("", r#"{"key":1.23457E+15,"value":"a"}"#, "!", "as a string"),
+        ("", r#"{"key":"1.23457E+15","value":"a"}"#, "1.23457E+15=a", ""),
+    ];
+    check(None, "", &exported);
 }
 
 #[test]
@@ -436,17 +486,18 @@ fn an_expiry_is_read_in_any_unit_and_a_duration_is_not_one() {
     let cases = [
         (ID_AND_V, r#"{"id":1,"v":2,"Item":{"ttl":{"N":"1893456000"}}}"#, "1=2", "--expiry-field Item.ttl"),
         ("", r#"{"key":1,"value":2,"expires_at_ms":1893456000}"#, "!", "in seconds"),
+        ("", r#"{"key":1,"value":2,"expires_at_ms":3600000}"#, "!", "ttl_ms"),
     ];
     check(None, "", &cases);
     #[rustfmt::skip]
     let durations = [
         ("", "id,v,t\n1,a,3600", "!", "--lifetime-in"),
-        ("", "id,v,t\n1,a,604800000", "1=a", "--lifetime-in"),
+        ("", "id,v,t\n1,a,604800000", "!", "--lifetime-in"),
         ("", "id,v,t\n1,a,9592000000", "1=a", "--lifetime-in"),
         ("--lifetime-in seconds", "id,v,t\n1,a,3600\n2,b,1893456000", "1=a|!", "since 1970"),
         ("--lifetime-in seconds", "id,v,t\n1,a,400000000", "1=a", "without an expiry"),
         ("--lifetime-in seconds", "id,v,t\n1,a,0", "1=a", "have expired"),
-        ("--if-exists replace", "id,v,t\n1,a,1700000000", "1=a", "delete their keys"),
+        ("--if-exists replace", "id,v,t\n1,a,2023-11-14T00:00:00Z", "1=a", "delete their keys"),
     ];
     check(None, &format!("{ID_AND_V} --expiry-field t"), &durations);
     for (json, unit_ms, expected) in [
