@@ -40,7 +40,11 @@ async fn data_and_backup_folders_keep_their_owner() {
     let data = harness.cluster.folder(0);
     give_away(&data);
     // The folder above it is closed to its owner, which must not matter to root.
-    for command in ["convert --to redb", "accept-rollback", "convert --to sled"] {
+    for command in [
+        "convert --to redb",
+        "accept-rollback --whole-cluster",
+        "convert --to sled",
+    ] {
         keeps_the_owner(
             &data,
             &format!("storage {command} --data {}", data.display()),

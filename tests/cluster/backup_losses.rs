@@ -110,6 +110,44 @@ fn exists(made: &Value) -> bool {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn a_job_removes_no_backup_of_other_buckets() {
+    let harness = Harness::of(1).await;
+    harness.edit("bucket create orders --n 1").await;
+    harness.edit("bucket create users --n 1").await;
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let job = async |options: &str| nightly(&harness, folder.path(), options).await;
+    let orders = job("--bucket orders --keep 1").await.expect("a backup");
+    let error = job("--bucket users --keep 1").await.expect_err("refused");
+    assert!(
+        error.contains("its own folder") && exists(&orders),
+        "{error}"
+    );
+    let both = job("--bucket users --bucket orders --keep 1").await;
+    assert!(exists(&both.expect("a backup")) && !exists(&orders));
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn a_restore_refuses_a_bucket_of_another_type() {
+    let harness = Harness::of(1).await;
+    fill(&harness, "old", 3).await;
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let made = nightly(&harness, folder.path(), "--keep 1").await;
+    made.expect("a backup");
+    harness.edit("bucket remove notes --force").await;
+    harness
+        .edit("bucket create notes --n 1 --type counter")
+        .await;
+    let restore = format!("backup restore {}", folder.path().display());
+    let error = harness.run(0, &restore).await.expect_err("refused");
+    assert!(error.contains("another `--type`"), "{error}");
+    assert!(harness.run(0, "export notes").await.expect("ok").is_empty());
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
 async fn backups_of_a_node_that_lost_its_database_do_not_displace_the_good_ones() {
     let mut harness = Harness::of(1).await;
     fill(&harness, "old", 10).await;

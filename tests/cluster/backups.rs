@@ -350,7 +350,7 @@ async fn what_only_a_fallback_keeps_is_in_the_backup_and_a_missing_node_has_to_b
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
+async fn an_interrupted_backup_starts_over_unless_it_is_told_to_resume() {
     let folder = folder();
     let [file, part] = ["b", "b.part"].map(|name| folder.path().join(name));
     let harness = Harness::of(3).await;
@@ -365,7 +365,7 @@ async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
     let bytes = std::fs::read(&file).expect("the backup");
     std::fs::remove_file(&file).expect("removed");
     std::fs::write(&part, &bytes[..bytes.len() / 2]).expect("as if it was interrupted");
-    let resumed = rejoin(&harness, &["create", "--out", path(&file)]).await;
+    let resumed = rejoin(&harness, &["create", "--resume", "--out", path(&file)]).await;
     let resumed = resumed.expect("it goes on");
     assert_eq!(resumed["records"], made["records"]);
     assert!(!part.exists());
@@ -378,6 +378,14 @@ async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
     rejoin(&harness, &["verify", path(&file)])
         .await
         .expect("it is whole");
+
+    std::fs::remove_file(&file).expect("removed");
+    std::fs::write(&part, &bytes[..bytes.len() / 2]).expect("as if it was interrupted");
+    for count in 40..80 {
+        nodes[0].put("notes", &count.to_string(), "value").await;
+    }
+    let repeated = rejoin(&harness, &["create", "--out", path(&file)]).await;
+    assert_eq!(repeated.expect("a backup")["records"], 80);
     harness.end().await;
 }
 

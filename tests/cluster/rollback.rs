@@ -434,7 +434,12 @@ async fn one_command_accepts_snapshots_of_the_whole_cluster_that_are_seconds_apa
     for (place, snapshot) in snapshots.iter().enumerate() {
         put_back(&mut harness, place, snapshot).await;
     }
-    accept(&harness, 1).await;
+    let folder = harness.cluster.folder(1);
+    let line = format!("storage accept-rollback --data {}", folder.display());
+    let unasked = harness.run(1, &line).await.expect_err("it looks intact");
+    assert!(unasked.contains("pass --whole-cluster"), "{unasked}");
+    let whole = format!("{line} --whole-cluster");
+    harness.run(1, &whole).await.expect("it accepts");
     for place in [1, 0, 2] {
         harness.restart(place).await;
     }

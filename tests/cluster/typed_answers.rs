@@ -367,7 +367,7 @@ async fn late_delete_reports_its_survivor_and_late_removal_can_be_refused() {
         0
     );
     assert_eq!(
-        hits.send("PATCH", "", &context, r#"{"increment":1}"#)
+        hits.send("PATCH", "", &[], r#"{"increment":1}"#)
             .await
             .json(),
         1

@@ -1,7 +1,7 @@
 //! Accepts the database of a stopped node, although it is older than it should be.
 //!
-//! If the node has refused to run, that concerns this node alone. Otherwise the whole cluster was restored, and a new era of the
-//! ledger (`core::metadata::ledger`) makes all nodes forget what they remember of each other's disks.
+//! If the node has refused to run, that concerns this node alone. If the operator says that the whole cluster was restored, a new
+//! era of the ledger (`core::metadata::ledger`) makes all nodes forget what they remember of each other's disks.
 //!
 //! Invariant: nothing is deleted, and an interrupted or repeated run ends like a single one.
 
@@ -55,7 +55,10 @@ pub fn accept_rollback(
     let note = load_note(&*storage)?;
     // An empty database is no reason to accept the disks of other nodes.
     let is_lost = matches!(history, History::Lost { .. });
-    if !is_lost && (is_whole_cluster || (note.is_none() && history == History::Continued)) {
+    if !is_whole_cluster && note.is_none() && history == History::Continued {
+        return Err(ConvertError::NothingToAccept);
+    }
+    if is_whole_cluster && !is_lost {
         let ledger = load_ledger(&*storage)?.unwrap_or_default();
         store_ledger(storage, &ledger.next_era(now_ms))?;
         store_note(storage, None)?;

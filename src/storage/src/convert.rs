@@ -56,6 +56,10 @@ pub enum ConvertError {
     Differs(u64),
     #[error("there is too little free space, and the database has all its data: {0}")]
     NoRoom(String),
+    #[error(
+        "the database looks intact, and its node has not refused to start, so there is nothing to accept; start the node. Only if all nodes were restored from snapshots, pass --whole-cluster"
+    )]
+    NothingToAccept,
     #[error("a node has used the folder meanwhile; keep it stopped, and convert again")]
     Used,
     #[error(

@@ -74,6 +74,9 @@ pub struct Create {
     /// If partitions are moving, wait for them to finish before starting.
     #[arg(long, conflicts_with = "while_members_change")]
     pub wait: bool,
+    /// Continue the interrupted backup to this local file. It then lacks some of what was written since the first attempt.
+    #[arg(long)]
+    pub resume: bool,
     /// The size of each part of an upload to an object store. A backup has at most 10,000 parts.
     #[arg(long, value_name = "SIZE", default_value = "16MiB", value_parser = part_size)]
     pub part_size: u64,

@@ -31,7 +31,7 @@ pub enum StorageCommand {
     /// Accept a stopped node's rolled-back data folder, or the restore of a whole cluster.
     ///
     /// If the node has refused to run, it keeps what it has of the buckets with one copy, and is refilled with the others.
-    /// Otherwise the command acts as with --whole-cluster.
+    /// A folder that looks intact needs --whole-cluster.
     /// A database that does not open is moved aside, and the node starts empty.
     #[command(example = "rejoin storage accept-rollback --data /var/lib/rejoin")]
     AcceptRollback {

@@ -132,6 +132,10 @@ fn check_location(location: &BackupLocation, create: &Create) -> anyhow::Result<
         create.out
     );
     anyhow::ensure!(
+        !create.resume || matches!(location, BackupLocation::File(BackupFolder::Local(_), _)),
+        "only a backup to a named local file can be resumed; remove --resume"
+    );
+    anyhow::ensure!(
         !(matches!(location, BackupLocation::Pipe) && streams::is_terminal()),
         "a backup is binary and standard output is a terminal; redirect it, or name a file"
     );
@@ -191,7 +195,7 @@ impl Target {
                 let file = folder.join(name);
                 let mut part = PartFile::claim(&file, file.clone())?;
                 gaps = BackupGaps::for_file(&file);
-                if gaps.is_marked() {
+                if gaps.is_marked() || !create.resume {
                     part.truncate(0)?;
                     gaps.unmark()?;
                 }

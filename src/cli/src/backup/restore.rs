@@ -237,6 +237,11 @@ impl Restore {
                     merges_edits(&found) == wanted.edits(),
                     "it exists, but only one of it and the backup's bucket was created with `--edits`"
                 );
+                let existing: proto::Properties = found.properties.clone().unwrap_or_default();
+                anyhow::ensure!(
+                    existing.r#type == wanted.r#type && existing.exact() == wanted.exact(),
+                    "it exists with another `--type` or `--exact` than the backup's bucket, so it would misread the records"
+                );
                 if found.properties.as_ref() != Some(&wanted) {
                     errln!(
                         "the bucket {name} already exists with other properties, and keeps them"

@@ -6,7 +6,7 @@
 //! Invariant: if one expired backup looks better than the new one, none is removed without `--accept-loss`.
 
 use super::block::Census;
-use super::file::{TAIL_BYTES, census_in_tail};
+use super::file::{FileReader, TAIL_BYTES, census_in_tail};
 use super::location::BackupFolder;
 use crate::arguments::backup::Create;
 use anyhow::Context as _;
@@ -31,11 +31,31 @@ pub fn apply(
     let expired: Vec<String> = expired.iter().map(ToString::to_string).collect();
     if !create.accept_loss {
         for name in &expired {
+            check_selection(folder, name, &create.buckets)?;
             check_no_loss(folder, name, census)?;
         }
     }
     let remove = |name: &String| folder.remove(name).map(|()| folder.path_of(name));
     expired.iter().map(remove).collect()
+}
+
+/// A job for some buckets must not remove the backups of a job for others. No `buckets` means all.
+fn check_selection(folder: &BackupFolder, name: &str, buckets: &[String]) -> anyhow::Result<()> {
+    if buckets.is_empty() {
+        return Ok(());
+    }
+    let selected: Vec<String> = match FileReader::open(folder.open(name)?) {
+        Ok((_, header)) => header.buckets,
+        // It cannot be restored, so it protects nothing.
+        Err(error) if error.is_damage() => return Ok(()),
+        Err(error) => return Err(error).context(format!("reading {}", folder.path_of(name))),
+    };
+    anyhow::ensure!(
+        !selected.is_empty() && selected.iter().all(|it| buckets.contains(it)),
+        "no old backup was removed, because {} was made of other buckets than --bucket names; give each job its own folder, or run once with --accept-loss",
+        folder.path_of(name)
+    );
+    Ok(())
 }
 
 fn check_no_loss(folder: &BackupFolder, name: &str, now: &Census) -> anyhow::Result<()> {

@@ -91,7 +91,7 @@ async fn check(
         .await?;
     let compiled_in = started.elapsed();
     own.cases = tokio::task::block_in_place(|| cases::run(&offline.library, &admitted))?;
-    judge_cases(&own.cases, is_script)?;
+    judge_cases(&own.cases)?;
     let params = match &test.params {
         Some(file) => plugin_input(file)?,
         None => Bytes::new(),
@@ -144,15 +144,11 @@ async fn check(
     verdict(&laws, admitted.description.laws, &view.fixtures, is_brief)
 }
 
-/// As at a push, a failed case refuses only a script.
-fn judge_cases(cases: &[FixtureResult], is_script: bool) -> Result<(), UploadError> {
+fn judge_cases(cases: &[FixtureResult]) -> Result<(), UploadError> {
     let failed = cases.iter().filter(|case| case.failure.is_some()).count();
     if failed > 0 {
         let message = format!("{failed} of {} cases failed", cases.len());
-        if is_script {
-            return Err(UploadError::Script { message });
-        }
-        errln!("warning: {message}");
+        return Err(UploadError::Script { message });
     }
     Ok(())
 }

@@ -68,7 +68,8 @@ async fn check(
     let operation = &item[method];
     check_query(operation, &request)?;
     check_headers(operation, &request)?;
-    if operation["requestBody"].is_null() && request.body().size_hint().lower() > 0 {
+    let has_body = !request.method().is_safe() && request.body().size_hint().lower() > 0;
+    if has_body && operation["requestBody"].is_null() {
         let error = "this request takes no body; send options in the query, and a context in the header Rejoin-Context";
         return Err(status::invalid(Reason::UnsupportedBody, error).into());
     }
