@@ -43,13 +43,13 @@ impl Server {
     /// Refuses a misspelt variable, with which a command would go to another cluster, or act as another caller.
     pub fn check_variables(&self) -> anyhow::Result<()> {
         // Once a node is named, a variable such as REJOIN_SERVER_OLD is the user's own.
-        let is_unnamed: bool =
+        let is_unnamed =
             self.server == SERVER_DEFAULT && std::env::var_os(SERVER_VARIABLE).is_none();
         let is_misspelt = |unknown: &UnknownVariable| {
             unknown.mistypes_command_variable()
                 || (is_unnamed && unknown.resembles(SERVER_VARIABLE))
         };
-        let unknown: Vec<UnknownVariable> = UnknownVariable::all(&Config::fields());
+        let unknown = UnknownVariable::all(&Config::fields());
         match unknown.into_iter().find(is_misspelt) {
             Some(unknown) => anyhow::bail!("{unknown}"),
             None => Ok(()),

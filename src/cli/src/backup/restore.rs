@@ -237,7 +237,7 @@ impl Restore {
                     merges_edits(&found) == wanted.edits(),
                     "it exists, but only one of it and the backup's bucket was created with `--edits`"
                 );
-                let existing: proto::Properties = found.properties.clone().unwrap_or_default();
+                let existing = found.properties.clone().unwrap_or_default();
                 anyhow::ensure!(
                     existing.r#type == wanted.r#type && existing.exact() == wanted.exact(),
                     "it exists with another `--type` or `--exact` than the backup's bucket, so it would misread the records"

@@ -44,7 +44,7 @@ fn check_selection(folder: &BackupFolder, name: &str, buckets: &[String]) -> any
     if buckets.is_empty() {
         return Ok(());
     }
-    let selected: Vec<String> = match FileReader::open(folder.open(name)?) {
+    let selected = match FileReader::open(folder.open(name)?) {
         Ok((_, header)) => header.buckets,
         // It cannot be restored, so it protects nothing.
         Err(error) if error.is_damage() => return Ok(()),

@@ -225,7 +225,7 @@ impl RowJudge {
         }
         if let Some(header) = self.further_header(row, after) {
             // Only a byte order mark proves that the same names are no data.
-            let is_marked: bool = row.written.starts_with(BYTE_ORDER_MARK);
+            let is_marked = row.written.starts_with(BYTE_ORDER_MARK);
             // In a list, one word is all the evidence that there is.
             if header.columns.len() == 1 && !is_marked && self.options.is_joined.is_none() {
                 return Ok(Some(self.record(Err(
@@ -241,7 +241,7 @@ impl RowJudge {
             return Ok(None);
         }
         let mut text: Result<String, String> = self.doubt_quoting(row).and_then(|()| {
-            let object: String = self.object(row)?;
+            let object = self.object(row)?;
             self.doubt(row, &line).map(|()| object)
         });
         if text.is_ok() {

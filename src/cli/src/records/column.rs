@@ -100,9 +100,9 @@ impl ValueColumn {
         let is_open = self.style == NumberStyle::Unknown;
         // Of two kinds of values in one column, the rarer one is refused.
         let strings: u64 = self.dates + self.words;
-        let is_mixed: bool = is_open && self.numbers > 0 && strings > 0;
+        let is_mixed = is_open && self.numbers > 0 && strings > 0;
         let kind = ValueKind::new(text);
-        let is_rarer: bool = match kind {
+        let is_rarer = match kind {
             ValueKind::Number => self.numbers < strings,
             ValueKind::Date | ValueKind::Word => self.numbers >= strings,
             ValueKind::Missing => true,
@@ -137,7 +137,7 @@ impl ValueColumn {
             }
             return Ok(text.to_owned());
         }
-        let fault: &str = if matches!(kind, ValueKind::Number | ValueKind::Missing)
+        let fault = if matches!(kind, ValueKind::Number | ValueKind::Missing)
             || (is_cell && is_almost_number(text))
             || (kind == ValueKind::Word && has_unit(text))
         {

@@ -108,7 +108,7 @@ impl<'a> KeyMaker<'a> {
     }
 
     fn part(&self, path: &str, json: &str, origin: &RecordOrigin) -> Result<String, String> {
-        let is_verbatim: bool = self.recipe.numbers == NumberStyle::Text;
+        let is_verbatim = self.recipe.numbers == NumberStyle::Text;
         let Some(Scalar { text, is_number }) = Scalar::parse(json) else {
             let (digits, is_legacy_uuid) = binary(json).ok_or_else(|| no_key_part(path, json))?;
             if is_legacy_uuid && !is_verbatim {
@@ -118,7 +118,7 @@ impl<'a> KeyMaker<'a> {
             }
             return Ok(digits);
         };
-        let trimmed: &str = text.trim_matches(is_padding);
+        let trimmed = text.trim_matches(is_padding);
         if !is_verbatim {
             if is_number && let Some(plain) = written_out(&text).filter(|it| *it != text) {
                 return self.whole_number(path, json, &text, plain);
@@ -143,20 +143,20 @@ impl<'a> KeyMaker<'a> {
         plain: String,
     ) -> Result<String, String> {
         // To MongoDB, the double 7.0 is the id 7. Elsewhere 1.10 may be a version.
-        let is_double: bool = json.contains("$numberDouble") || (path == "_id" && json == written);
-        let is_declared: bool = is_double || self.recipe.numbers != NumberStyle::Unknown;
+        let is_double = json.contains("$numberDouble") || (path == "_id" && json == written);
+        let is_declared = is_double || self.recipe.numbers != NumberStyle::Unknown;
         let digits = |number: &str, ends: &[char]| {
             let start = number.chars().take_while(|it| !ends.contains(it));
             start.filter(char::is_ascii_digit).count()
         };
-        let whole_digits: usize = digits(&plain, &['.']);
-        let trusted_digits_max: usize = if is_declared {
+        let whole_digits = digits(&plain, &['.']);
+        let trusted_digits_max = if is_declared {
             f64::DIGITS as usize
         } else {
             ABBREVIATED_DIGITS_MIN - 1
         };
-        let is_filled: bool = whole_digits > digits(written, &['e', 'E']).max(trusted_digits_max);
-        let is_exact: bool = plain
+        let is_filled = whole_digits > digits(written, &['e', 'E']).max(trusted_digits_max);
+        let is_exact = plain
             .parse::<f64>()
             .is_ok_and(|it| it.abs() < EXACT_DOUBLE_MAX);
         if is_filled || !is_exact {
@@ -172,9 +172,8 @@ impl<'a> KeyMaker<'a> {
 
     /// Refuses what a spreadsheet or a database has written in place of an id.
     fn check_text(path: &str, text: &str, origin: &RecordOrigin) -> Result<(), String> {
-        let is_cell: bool = matches!(origin, RecordOrigin::Table { .. });
-        let is_formula_error: bool =
-            text.starts_with('#') && text.len() > 1 && is_null_marker(text);
+        let is_cell = matches!(origin, RecordOrigin::Table { .. });
+        let is_formula_error = text.starts_with('#') && text.len() > 1 && is_null_marker(text);
         if is_scientific(text) {
             Err(lost_digits(path))
         } else if is_cell && text.ends_with(".0") && is_json_number(text) {
@@ -264,7 +263,7 @@ fn binary(json: &str) -> Option<(String, bool)> {
     let mut digits = hex::encode(STANDARD.decode(base64).ok()?);
     let subtype = text("$binary.subType").or_else(|| text("$type"));
     let subtype: Option<u8> = subtype.and_then(|it| it.parse().ok());
-    let is_uuid: bool = digits.len() == 32 && matches!(subtype, Some(3 | 4));
+    let is_uuid = digits.len() == 32 && matches!(subtype, Some(3 | 4));
     if is_uuid {
         for at in [20, 16, 12, 8] {
             digits.insert(at, '-');

@@ -92,7 +92,7 @@ pub fn is_abbreviated(text: &str) -> bool {
 
 /// The same, or another program's spelling of it, such as `1.23E15`. `1e3` may as well be a code.
 pub fn is_scientific(text: &str) -> bool {
-    let number: String = text.replace(',', ".");
+    let number = text.replace(',', ".");
     is_abbreviated(text)
         || (number.contains('.') && number.contains(['e', 'E']) && is_json_number(&number))
 }

@@ -210,7 +210,7 @@ impl<'a> RecordParser<'a> {
         }
         if at <= now_ms() && ttl_ms.is_none() {
             // As seconds since 1970, a week in milliseconds is in 1989.
-            let is_count: bool = !json.contains("$date")
+            let is_count = !json.contains("$date")
                 && Scalar::parse(json).is_some_and(|it| is_json_number(it.text.trim()));
             if is_count && at.saturating_add(TTL_MS_MAX) < now_ms() {
                 return Err(format!(

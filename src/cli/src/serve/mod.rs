@@ -127,7 +127,7 @@ fn refuse_client_options(global: &Server) -> anyhow::Result<()> {
     ];
     for (option, variable, value, setting) in options {
         // The variable may be exported for the client commands of the same shell.
-        let exported: Option<PathBuf> = std::env::var_os(variable).map(PathBuf::from);
+        let exported = std::env::var_os(variable).map(PathBuf::from);
         anyhow::ensure!(
             value.is_none() || *value == exported,
             "{option} is an option of client commands, and would not protect this node; remove it, and use the setting `{setting}`"

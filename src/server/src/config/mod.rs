@@ -349,7 +349,7 @@ impl Config {
 
     /// Refuses the variables of this process that were meant as settings and are none. Returns warnings about other names.
     pub fn check_variables() -> Result<Vec<String>, ConfigError> {
-        let fields: Vec<String> = Self::fields();
+        let fields = Self::fields();
         for field in &fields {
             sources::refuse_unit_in_variable(field)?;
         }

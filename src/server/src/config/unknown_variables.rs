@@ -68,7 +68,7 @@ struct KnownVariable {
 impl UnknownVariable {
     /// Those of this process, by name. `fields` are all those of a configuration.
     pub fn all(fields: &[String]) -> Vec<Self> {
-        let known: Vec<KnownVariable> = KnownVariable::all(fields);
+        let known = KnownVariable::all(fields);
         let mut all: Vec<Self> = std::env::vars_os()
             .filter_map(|(name, value)| {
                 Self::new(&name.to_string_lossy(), &value.to_string_lossy(), &known)
@@ -101,7 +101,7 @@ impl UnknownVariable {
     }
 
     fn new(name: &str, value: &str, known: &[KnownVariable]) -> Option<Self> {
-        let is_read: bool = name == BREAK_VARIABLE
+        let is_read = name == BREAK_VARIABLE
             || OF_OTHER_PROGRAMS.contains(&name)
             // A number is the seed of a random test. An address was meant for REJOIN_SEEDS.
             || (name == "REJOIN_SEED" && !value.contains(':'))
@@ -109,8 +109,8 @@ impl UnknownVariable {
         if is_read || is_service_link(name, value) {
             return None;
         }
-        let canonical: String = canonical(name);
-        let fault: Fault = if let Some((_, fix)) = REMOVED.iter().find(|(it, _)| *it == name) {
+        let canonical = canonical(name);
+        let fault = if let Some((_, fix)) = REMOVED.iter().find(|(it, _)| *it == name) {
             Fault::Removed { fix }
         } else if let Some(meant) = mistyped(&canonical, known) {
             Fault::Mistypes(meant)
@@ -146,8 +146,8 @@ impl Display for UnknownVariable {
 impl KnownVariable {
     fn all(fields: &[String]) -> Vec<Self> {
         let of_field = |field: &String| {
-            let name: String = variable(field);
-            let mut spellings: Vec<String> = vec![name.clone()];
+            let name = variable(field);
+            let mut spellings = vec![name.clone()];
             if let Some((_, without_table)) = field.split_once('.') {
                 spellings.push(canonical(&format!("{PREFIX}{field}")));
                 spellings.push(canonical(&format!("{PREFIX}{without_table}")));
@@ -172,9 +172,8 @@ fn canonical(name: &str) -> String {
 
 fn mistyped(name: &str, known: &[KnownVariable]) -> Option<String> {
     let distance = |spelling: &String| {
-        let is_short: bool =
-            name.starts_with(PREFIX) && spelling.len() < PREFIX.len() + TYPO_LETTERS_MIN;
-        let distance_max: usize = usize::from(!is_short);
+        let is_short = name.starts_with(PREFIX) && spelling.len() < PREFIX.len() + TYPO_LETTERS_MIN;
+        let distance_max = usize::from(!is_short);
         // Every variable of the environment comes here, and most names fail the cheap test.
         (spelling.len().abs_diff(name.chars().count()) <= distance_max)
             .then(|| strsim::osa_distance(spelling, name))
