@@ -209,6 +209,7 @@ test("the_warnings_of_bindings_and_puts_are_shown", async (t) => {
   await press(page, "Activate a plugin");
   await dialog.getByLabel(/^Plugin/).selectOption(plugin);
   await dialog.getByLabel("Merge on put").selectOption("Off");
+  await dialog.getByLabel("If it breaks a law").selectOption("true");
   await press(dialog, "Activate");
   await dismiss("not commutative");
 
