@@ -21,7 +21,7 @@ export function validate(next, { previous, caller }) {
 
 #[tokio::test]
 async fn stranger_stores_nothing_that_the_validator_has_not_seen() {
-    let forum = Forum::open(POSTS, &format!("--resolver posts {PATIENT}")).await;
+    let forum = Forum::open(POSTS, &format!("--resolver posts --edits=false {PATIENT}")).await;
     assert_eq!(
         forum.send(Kind::Admin, "PUT", "", &[], POST).await.status,
         200

@@ -142,7 +142,9 @@ class Node:
             self.process = subprocess.Popen(
                 [binary, "serve", "--with-parent", "--config", self.config],
                 cwd=self.folder,
-                env=environment({"REJOIN_NATIVE_CACHE": str(NATIVE_CACHE), **KEEP_PLUGINS, **self.variables, **(variables or {})}),
+                env=environment(
+                    {"REJOIN_NATIVE_CACHE": str(NATIVE_CACHE), **KEEP_PLUGINS, **self.variables, **(variables or {})}
+                ),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -54,7 +54,8 @@ class Level(Data):
 
     def check(self, node: Node, held: Held) -> None:
         level = json.loads(node.http(self.name))["bucket"]["validator_level"]
-        require_equal(f"the level of the bucket {self.name}", level, "views" if self.name in ("bytes", "views") else "stored")
+        expected = "views" if self.name in ("bytes", "views") else "stored"
+        require_equal(f"the level of the bucket {self.name}", level, expected)
         # At the level `stored`, a request id belongs to its caller.
         retry = node.request("PUT", f"{self.name}/keys/kept", STORED.encode(), idempotency_key="once")
         require(retry.headers["Idempotent-Replayed"], f"{self.name}/kept has forgotten its request id")

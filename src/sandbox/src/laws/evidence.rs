@@ -41,7 +41,7 @@ pub struct Evidence {
     fuel: u64,
     value_bytes_max: usize,
     /// Files of earlier releases may name one. No law depends on it.
-    #[serde(default, skip_serializing)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     validator: Option<serde_json::Value>,
     /// In the order in which they break the law.
     siblings: Vec<WrittenSibling>,

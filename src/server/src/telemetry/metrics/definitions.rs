@@ -226,7 +226,7 @@ metrics! {
             alert "it stops growing while resolvers are called";
         MERGES_WITHOUT_ANCESTOR = Counter "merges_without_ancestor":
             "Gets and puts that kept siblings because their common ancestor was no longer retained";
-            alert "it grows: removals may be undone, so move the data to a bucket with `--edits`";
+            alert "it grows: raise `--ancestors`, or move the data to a bucket with `--edits`";
         KEYS_MONITORED = Counter "keys_monitored":
             "Keys whose live siblings this node has checked against the merge laws";
             alert "(informational)";
