@@ -49,6 +49,17 @@ pub async fn assert_refused(harness: &Harness, place: usize, line: &str, why: &s
     assert!(error.contains(why), "{line}: {error}");
 }
 
+/// The path of a key whose primaries are these nodes.
+async fn path_on(harness: &Harness, bucket: &str, places: &[usize]) -> String {
+    for key in (0..1_000).map(|number| number.to_string()) {
+        let primaries = super::zones::zoned::primaries(harness, bucket, &key).await;
+        if primaries.iter().all(|place| places.contains(place)) {
+            return format!("/v1/buckets/{bucket}/keys/{key}");
+        }
+    }
+    panic!("no key of {bucket} is on {places:?}");
+}
+
 async fn knows_bucket(harness: &Harness, place: usize) -> Node {
     until("it has the buckets", async || {
         harness.run(place, "bucket describe notes").await.is_ok()
@@ -71,17 +82,13 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
     harness.edit("bucket create single").await;
     harness.edit("bucket create balances --type counter").await;
     let mut down = owners(&harness).await;
-    let mut account = String::new();
-    for key in (0..).map(|number| format!("account-{number}")) {
-        let primaries = super::zones::zoned::primaries(&harness, "balances", &key).await;
-        if primaries.iter().all(|place| down.contains(place)) {
-            account = format!("/v1/buckets/balances/keys/{key}");
-            break;
-        }
-    }
+    harness.edit("bucket create lists --edits").await;
+    let account = path_on(&harness, "balances", &down).await;
+    let list = format!("PUT {}", path_on(&harness, "lists", &down).await);
     let deposit = format!("PATCH {account}");
     let before = Http::at(harness.cluster.url(0));
     assert_eq!(before.ok(&deposit, r#"{"increment": 500}"#).await, 500);
+    before.ok(&list, r#"{"eggs": 6}"#).await;
     down.sort_unstable();
     let up = (0..5).find(|place| !down.contains(place)).expect("two are");
     for place in &down {
@@ -121,6 +128,18 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
     let http = Http::at(harness.cluster.url(up));
     let deposited = http.send(&deposit, &[], r#"{"increment": 1}"#).await;
     assert_eq!(deposited.status, 204, "{deposited:?}");
+    let balance = format!("GET {account}");
+    http.ask(&balance).await.is_problem(503, "NO_WHOLE_REPLICA");
+    let part = http.ask(&format!("{balance}?allow_partial=true")).await;
+    assert_eq!(
+        (part.json(), part.header("rejoin-unconfirmed")),
+        (1.into(), "true")
+    );
+    let stale = http.send(&list, &[], r#"{"eggs": 6, "milk": 1}"#).await;
+    assert_eq!(
+        (stale.status, &stale.json()["outcome"]),
+        (503, &"not-stored".into())
+    );
     let path = "GET /v1/buckets/notes/keys/key-0";
     http.ask(path).await.is_problem(503, "NO_WHOLE_REPLICA");
     let missing = http.ask(&format!("{path}?allow_partial=true")).await;

@@ -210,7 +210,7 @@ async fn a_float_that_was_read_from_a_set_removes_its_member() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn unlawful_script_is_pushed_and_bound_with_warnings() {
+async fn unlawful_script_is_pushed_with_warnings_and_bound_only_on_request() {
     let cluster = shared::cluster().await;
     let client = connect(&cluster).await;
     let log = tempfile::NamedTempFile::new().expect("a file");
@@ -239,11 +239,12 @@ async fn unlawful_script_is_pushed_and_bound_with_warnings() {
             }),
             ..proto::Properties::default()
         };
-        client
-            .create_bucket("lists", properties)
-            .await
-            .expect("created");
-        assert!(logged().contains("not commutative"), "{}", logged());
+        let refused = client.create_bucket("lists", properties).await;
+        let refusal = refused.expect_err("it is unlawful").to_string();
+        assert!(refusal.contains("not commutative"), "{refusal}");
+        cluster
+            .edit("bucket create lists --resolver append --allow-unlawful")
+            .await;
 
         let put = |key| {
             client

@@ -98,6 +98,8 @@ async fn byte_order_mark_does_not_make_a_short_token_long_enough() {
 async fn misspelt_variables_are_refused_with_the_likely_setting_and_without_their_value() {
     let meant = [
         ("REJOIN_ACESS_FILE", "REJOIN_ACCESS_FILE"),
+        ("REJOIN_ACL_FILE", "REJOIN_ACCESS_FILE"),
+        ("REJOIN_AUTH_FILE", "REJOIN_ACCESS_FILE"),
         ("REJOIN_ACCESS_AUDIT_FILE", "REJOIN_AUDIT_FILE"),
         ("REJOIN_DATA_DIR", "REJOIN_DATA"),
         ("REJOIN_TLS_CERT", "REJOIN_TLS_CERTIFICATE"),

@@ -266,7 +266,12 @@ async fn script_warns_and_merges_as_suits_its_bucket() {
     let values = [1, 2].map(|at| format!(r#"{{"at":{at},"rate":0.10000000000000001}}"#));
     for (bucket, shown) in [("whole", &values[..]), ("edits", &values[1..])] {
         for value in values.iter().rev() {
-            node.try_put(putting(bucket, "k", value)).await.unwrap();
+            let write = if bucket == "edits" {
+                format!(r#"apply edits k {{"to":{value}}}"#)
+            } else {
+                format!("put whole k {value}")
+            };
+            harness.run(0, &write).await.unwrap();
         }
         assert_eq!(texts(&read(&node, bucket, "k").await), shown);
     }

@@ -111,7 +111,9 @@ async fn validator_sees_the_format_of_a_resolver_in_another_plugin() {
     );
     forum.push("roles.js", POSTS).await;
     let said = forum
-        .run(&format!("bucket set mine --resolver roles {PATIENT}"))
+        .run(&format!(
+            "bucket set mine --resolver roles --edits=false {PATIENT}"
+        ))
         .await
         .unwrap();
     let (_, advice) = said.split_once("check them with `rejoin ").expect(&said);

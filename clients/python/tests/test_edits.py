@@ -22,7 +22,7 @@ def test_changes_during_a_save_are_kept_for_the_next() -> None:
             await client.create_bucket(bucket.name, edits=True)
             await bucket.put("k", '{"prices": [0.1234567890123456789012]}')
             document = await bucket.open("k")
-            await bucket.put("k", '{"theirs": 1}')
+            await bucket.apply("k", {"to": {"theirs": 1}})
             document.value["milk"] = 1
             saving = asyncio.create_task(document.save())
             await asyncio.sleep(0)

@@ -5,7 +5,7 @@
 use crate::arguments::{DeleteArgs, Server};
 use crate::connection::Connection;
 use crate::failure::FailureKind;
-use crate::key_value::{condition, current_context, replicas_text};
+use crate::key_value::{condition, current_context, note_warnings, replicas_text};
 use crate::readable::count;
 use crate::{bucket, input};
 use bytes::Bytes;
@@ -87,6 +87,8 @@ pub async fn run(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         format.note(format_args!(
             "the key still has {survivors}, written concurrently; get it to see them"
         ));
+    } else {
+        note_warnings(&reply.warnings, format);
     }
     Ok(())
 }

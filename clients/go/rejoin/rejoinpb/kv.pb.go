@@ -628,7 +628,8 @@ type GetResponse struct {
 	IsQueryAnswer bool `protobuf:"varint,23,opt,name=is_query_answer,json=isQueryAnswer,proto3" json:"is_query_answer,omitempty"`
 	// The zones of the replicas that answered; empty in a cluster without zones.
 	Zones []string `protobuf:"bytes,30,rep,name=zones,proto3" json:"zones,omitempty"`
-	// No value was found, but no owner with the whole partition answered, so the key may exist. Only with `allow_partial`.
+	// No owner with the whole partition answered, so a key without a value may exist, and the view of a type may lack earlier
+	// operations. Only with `allow_partial`.
 	IsUnconfirmed bool `protobuf:"varint,31,opt,name=is_unconfirmed,json=isUnconfirmed,proto3" json:"is_unconfirmed,omitempty"`
 	// For people: why the value may not be what its writers meant.
 	Warnings      []string `protobuf:"bytes,32,rep,name=warnings,proto3" json:"warnings,omitempty"`

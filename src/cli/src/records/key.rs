@@ -21,7 +21,7 @@ const REMEMBERED_IDS_MAX: usize = 100_000;
 /// Above it, a double no longer holds every integer.
 const EXACT_DOUBLE_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 /// What programs write for a missing id. `NA` and `null` are too often real ones.
-const MISSING_IDS: [&str; 4] = ["NULL", "\\N", "N/A", "NaN"];
+const MISSING_IDS: [&str; 6] = ["NULL", "\\N", "N/A", "NaN", "undefined", "[object Object]"];
 const AS_WRITTEN: &str = "keep it as written with --numbers text";
 
 #[derive(Default)]

@@ -440,7 +440,8 @@ fn ids_become_the_keys_that_their_database_shows() {
 
 #[test]
 fn an_id_that_its_export_has_damaged_is_refused_unless_it_is_declared_text() {
-    let damaged = "1.23457E+15 1,23457E+15 1.23457E15 1E+15 7.0 ObjectId(5f) NULL #N/A #REF!";
+    let damaged =
+        "1.23457E+15 1,23457E+15 1.23457E15 1E+15 7.0 ObjectId(5f) NULL #N/A #REF! undefined";
     for id in damaged.split(' ') {
         let file = format!("id;v\n{id};a\n1e3;b\nNA;3");
         let kept = format!("{id}=a|1e3=b|NA=3");

@@ -402,7 +402,9 @@ impl GetCoordinator {
         context.fastest = self.fastest.clone();
         let siblings = self.merged.versions();
         GetStep::Answer(Box::new(GetReply {
-            is_unconfirmed: versions.is_empty() && !self.is_confirmed,
+            // A fallback's state may have nothing but the operations that it has taken itself.
+            is_unconfirmed: !self.is_confirmed
+                && (versions.is_empty() || self.properties.data_type.is_some()),
             versions,
             resolved,
             context,

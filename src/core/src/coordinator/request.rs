@@ -320,7 +320,7 @@ pub struct GetReply {
     pub primaries_answered: usize,
     /// The zones that answered, in ascending order.
     pub zones: Vec<String>,
-    /// There is no value, and no replica with the whole partition has confirmed that. Only with `allows_partial`.
+    /// No replica with the whole partition has answered, and there is no value or it is the state of a type. Only with `allows_partial`.
     pub is_unconfirmed: bool,
 }
 
@@ -572,7 +572,7 @@ impl From<GetError> for PutError {
             _ => Rejection::TooFewReplicas,
         };
         kind.error(format!(
-            "nothing was stored, because the key could not be read for its condition, its validator or its deletion: {error}"
+            "nothing was stored, because this write depends on what the key holds, which could not be read: {error}"
         ))
     }
 }

@@ -29,7 +29,6 @@ mod survey;
 
 use checker::combination::{Combination, Feature, Plugin, Quorums};
 use checker::coverage::Coverage;
-use checker::history::View;
 use checker::request::{Action, Change, Effect, Fact, Request, Slot};
 use checker::rules::{Rule, judge};
 use checker::shrinking::shrink;
@@ -179,9 +178,8 @@ fn fallback_beside_a_cured_primary_does_not_confirm_that_a_key_is_missing() {
     run.service.cure(2);
     run.take(&Step::Wait(700));
     run.take(&send(3, Action::Get, 3));
-    let early = run.history.attempts[2].reply().expect("a reply");
-    assert_eq!(early.view, Some(View::default()), "{}", run.history);
-    assert!(!early.is_from_primary, "{}", run.history);
+    let early = run.history.attempts[2].reply();
+    assert!(early.is_none(), "{}", run.history);
     assert_eq!(judge(&run.history), []);
 }
 

@@ -27,6 +27,9 @@ const OF_OTHER_PROGRAMS: [&str; 4] = [
     "REJOIN_PROXIES",
     "REJOIN_SEED_BASE",
 ];
+/// What other servers call the access file. Without it everybody is an admin, and `AUTH` is nearer to `AUDIT` than to `ACCESS`.
+const ACCESS_FILE_SYNONYMS: [&str; 3] =
+    ["REJOIN_ACL_FILE", "REJOIN_AUTH_FILE", "REJOIN_USERS_FILE"];
 /// The variables of the previous release that resemble no setting, with the fix.
 const REMOVED: [(&str, &str); 3] = [
     ("REJOIN_CONVERGE_QUIET", "unset it"),
@@ -151,6 +154,9 @@ impl KnownVariable {
             if let Some((_, without_table)) = field.split_once('.') {
                 spellings.push(canonical(&format!("{PREFIX}{field}")));
                 spellings.push(canonical(&format!("{PREFIX}{without_table}")));
+            }
+            if name == "REJOIN_ACCESS_FILE" {
+                spellings.extend(ACCESS_FILE_SYNONYMS.map(str::to_owned));
             }
             Self { name, spellings }
         };

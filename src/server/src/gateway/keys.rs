@@ -107,11 +107,13 @@ pub async fn get(
     // Only in a header: one ETag stands for one body, whichever zones answer.
     headers::add_zones(&mut headers, &std::mem::take(&mut got.zones));
     headers::add_warnings(&mut headers, &std::mem::take(&mut got.warnings));
+    if got.is_unconfirmed {
+        headers::add(&mut headers, "rejoin-unconfirmed", "true");
+    }
     if got.values.is_empty() {
         let mut error = format!("the key `{}` has no value", escape(&addressed.key));
         if got.is_unconfirmed {
             error += " on the nodes that answered, but no owner confirmed that, so it may exist";
-            headers::add(&mut headers, "rejoin-unconfirmed", "true");
         }
         return Err(Problem::from(status::missing(Reason::NoSuchKey, error)).with(headers));
     }

@@ -27,7 +27,7 @@ use utoipa_axum::router::UtoipaMethodRouter;
 const GUARDS: [&str; 3] = ["if-match", "if-unmodified-since", "x-http-method-override"];
 
 /// Those that cannot change the result of a `GET`. Some HTTP libraries add them to every request.
-const GUARDS_OF_WRITES: [&str; 8] = [
+const GUARDS_OF_WRITES: [&str; 9] = [
     "content-digest",
     "content-disposition",
     "content-language",
@@ -36,6 +36,7 @@ const GUARDS_OF_WRITES: [&str; 8] = [
     IDEMPOTENCY_KEY,
     "if-none-match",
     "repr-digest",
+    "x-idempotency-key",
 ];
 
 /// Adds the check to the operations of one path.
@@ -134,6 +135,7 @@ fn remedy(header: &str, path: &str) -> &'static str {
         IDEMPOTENCY_KEY => {
             "remove it. A delete is safe to repeat if it has a context, and the methods under /v1/rpc take `request_id` in the body"
         }
+        "x-idempotency-key" if !is_batch => "the header of a request id is Idempotency-Key",
         "content-disposition" | "content-language" => "store it in Rejoin-Metadata instead",
         _ if is_batch => "put the options of a batch into each of its lines",
         _ => "remove it; /v1/openapi.json lists the headers of each request",

@@ -363,7 +363,9 @@ class GetResponse(_message.Message):
     is_query_answer: _builtins.bool
     """`values` has the answer to the request's query, and `is_view` is set too."""
     is_unconfirmed: _builtins.bool
-    """No value was found, but no owner with the whole partition answered, so the key may exist. Only with `allow_partial`."""
+    """No owner with the whole partition answered, so a key without a value may exist, and the view of a type may lack earlier
+    operations. Only with `allow_partial`.
+    """
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]:
         """None: not found. Several: unresolved siblings."""

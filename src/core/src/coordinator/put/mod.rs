@@ -303,14 +303,7 @@ impl PutCoordinator {
 
     /// The replicas were read, and the local copy has what they hold.
     pub fn on_replicas(&mut self, found: &Object) -> PutStep {
-        // Otherwise a validator would take the key for a new one, an unmerge would call it unchanged, and a delete of all that
-        // the key holds would remove nothing (invariant 17).
-        let request = self.request();
-        // A forced one is the way to remove a damaged last copy.
-        let is_blind_delete = request.version.is_tombstone()
-            && request.context.is_absent()
-            && !request.terms.is_forced;
-        if (self.needs_previous || self.is_unmerge() || is_blind_delete) && self.is_unconfirmed {
+        if self.is_unconfirmed && self.must_know_key() {
             return PutStep::Fail(GetError::NoWholeReplica.into());
         }
         match &mut self.work {
@@ -319,6 +312,21 @@ impl PutCoordinator {
             Work::Operations(batch) => batch.on_replicas(),
             Work::Unmerge(unmerge) => unmerge.on_replicas(),
         }
+    }
+
+    /// Whether the write would go wrong if it took an unreachable key for an absent one (invariant 17).
+    fn must_know_key(&self) -> bool {
+        let request = self.request();
+        let depends_on_key = if request.version.is_tombstone() {
+            // It would remove nothing. A forced one is the way to remove a damaged last copy.
+            request.context.is_absent() && !request.terms.is_forced
+        } else {
+            // A put that has seen no document may only create one.
+            matches!(self.work, Work::Save(_))
+                && request.terms.kind == WriteKind::Version
+                && (request.context.is_absent() || request.context.saw_no_value)
+        };
+        depends_on_key || self.needs_previous || self.is_unmerge()
     }
 
     /// Fails if the validator's verdict does not hold for this copy of the key, which may have changed while it ran.

@@ -4,7 +4,7 @@
 
 use super::cluster::{Cluster, key, node};
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
-use rejoin_core::coordinator::request::{GetRequest, PutError, ReadOptions};
+use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, ReadOptions};
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{ClientId, Key, NodeId};
 use rejoin_core::repair::settings::RepairSettings;
@@ -132,7 +132,8 @@ fn f_a_primary_that_is_not_met_in_time_is_waited_for_no_longer() {
     newcomer.cluster.run(FIRST_CONTACT_MS - 1);
     assert_eq!(newcomer.answered(), None);
     newcomer.cluster.run(1);
-    assert_eq!(newcomer.answered(), Some(0));
+    let unknown = Some(Err(GetError::NoWholeReplica));
+    assert_eq!(newcomer.cluster.got.take(), unknown);
     newcomer.get();
-    assert_eq!(newcomer.answered(), Some(0), "and the next get at once");
+    assert_eq!(newcomer.cluster.got, unknown, "and the next get at once");
 }

@@ -4,6 +4,7 @@ use super::cluster::{Cluster, key, node};
 use rejoin_core::bucket::{Ack, Binding};
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::condition::WriteCondition;
+use rejoin_core::coordinator::request::GetError;
 use rejoin_core::coordinator::request::PutRequest;
 use rejoin_core::health::Ailment;
 use rejoin_core::limits::disk::{RECOVERED_AFTER_MS, SICK_AFTER_MS};
@@ -99,12 +100,7 @@ fn full_owners_confirm_nothing_while_the_nodes_with_their_hints_are_down() {
     cluster.silence_only(silent);
     cluster.get(via, &key);
     cluster.run(5_000);
-    assert_eq!(
-        cluster.got,
-        Some(Err(
-            rejoin_core::coordinator::request::GetError::NoWholeReplica
-        ))
-    );
+    assert_eq!(cluster.got, Some(Err(GetError::NoWholeReplica)));
 }
 
 #[test]

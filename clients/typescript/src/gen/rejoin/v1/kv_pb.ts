@@ -299,7 +299,8 @@ export type GetResponse = Message<"rejoin.v1.GetResponse"> & {
   zones: string[];
 
   /**
-   * No value was found, but no owner with the whole partition answered, so the key may exist. Only with `allow_partial`.
+   * No owner with the whole partition answered, so a key without a value may exist, and the view of a type may lack earlier
+   * operations. Only with `allow_partial`.
    *
    * @generated from field: bool is_unconfirmed = 31;
    */

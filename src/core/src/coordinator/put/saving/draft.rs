@@ -28,7 +28,7 @@ use rejoin_edits::{
 use rejoin_json::Json;
 use std::sync::Arc;
 
-const UNKNOWN_DOCUMENT: &str = "too few replicas can tell whether the document still exists; the save takes effect when that arrives, and never if it was deleted. `rejoin explain` shows the save until then";
+const UNKNOWN_DOCUMENT: &str = "too few replicas can tell whether the document exists; the save takes effect when it arrives, and never if it was deleted. With the role `plugin`, `rejoin explain` shows the save";
 
 /// A version that the validator has yet to see.
 #[derive(Debug)]
@@ -227,7 +227,7 @@ impl<'a> Drafting<'a> {
             let is_unchanged = seen.includes(clock) && clock.includes(&seen) && has_document;
             if saw_nothing && !takes_all {
                 return Err(base_required(
-                    "the key has a document, and a put without its context does not say what you changed. To replace the document, put it with the condition if-present. To edit it,",
+                    "the key has a document, and a put without its context does not say what you changed. To replace the document, put it with the condition if-present (`--replace`, or `If-Match: *`). To edit it,",
                 ));
             }
             if !takes_all && !is_unchanged {
