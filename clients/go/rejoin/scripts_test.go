@@ -14,7 +14,7 @@ import (
 	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
 
-func TestAnUnlawfulScriptIsPushedAndBoundWithWarnings(t *testing.T) {
+func TestAnUnlawfulScriptIsPushedWithWarningsAndBoundOnlyOnRequest(t *testing.T) {
 	ctx, client, plain := newBucket(t, nil)
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
@@ -30,8 +30,16 @@ func TestAnUnlawfulScriptIsPushedAndBoundWithWarnings(t *testing.T) {
 	}
 
 	name := plain.name + "-script"
-	must(t, client.CreateBucket(ctx, name, &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: plugin.Digest}}))
-	if !regexp.MustCompile("WARN rejoin: .*not commutative.* bucket=" + name).MatchString(logged.String()) {
+	properties := &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: plugin.Digest}}
+	expect(t, "UNLAWFUL_RESOLVER")(nil, client.CreateBucket(ctx, name, properties))
+	creation := call{effect: writes, kind: kind{name, "Create"}, timeout: uploadTimeout}
+	must(t, client.cluster.do(ctx, creation, func(ctx context.Context, l *link) error {
+		_, err := l.buckets.Create(ctx, &rejoinpb.CreateBucketRequest{Bucket: name, Properties: properties, AllowUnlawful: true})
+		return err
+	}))
+	whole := &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: "shopping-cart"}, Edits: new(bool)}
+	must(t, client.CreateBucket(ctx, name+"-whole", whole))
+	if !regexp.MustCompile("WARN rejoin: .* bucket=" + name + "-whole").MatchString(logged.String()) {
 		t.Errorf("the log has no warning about the binding: %q", logged.String())
 	}
 	written, err := client.Bucket(name).Put(ctx, "k", []byte(`{"items": [], "title": "new"}`))

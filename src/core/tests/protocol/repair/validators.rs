@@ -25,7 +25,7 @@ fn guest(question: &Question) -> Answer {
         Ask::Review(_) => judged(Judgement::Accepted),
         Ask::Upgrade { value, .. } => Answer::Viewed {
             view: Ok(StateView {
-                value: value.bytes().unwrap().clone(),
+                value: value.bytes().expect("a value").clone(),
                 content_type: String::new(),
             }),
             fuel: 1,
