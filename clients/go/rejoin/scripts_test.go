@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
 	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
 
@@ -37,9 +38,9 @@ func TestAnUnlawfulScriptIsPushedWithWarningsAndBoundOnlyOnRequest(t *testing.T)
 		_, err := l.buckets.Create(ctx, &rejoinpb.CreateBucketRequest{Bucket: name, Properties: properties, AllowUnlawful: true})
 		return err
 	}))
-	whole := &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: "shopping-cart"}, Edits: new(bool)}
-	must(t, client.CreateBucket(ctx, name+"-whole", whole))
-	if !regexp.MustCompile("WARN rejoin: .* bucket=" + name + "-whole").MatchString(logged.String()) {
+	wasteful := &rejoinpb.Properties{Resolver: &rejoinpb.Binding{Plugin: "max"}, Ancestors: proto.Uint32(2)}
+	must(t, client.CreateBucket(ctx, name+"-max", wasteful))
+	if !regexp.MustCompile("WARN rejoin: .*ignores them.* bucket=" + name + "-max").MatchString(logged.String()) {
 		t.Errorf("the log has no warning about the binding: %q", logged.String())
 	}
 	written, err := client.Bucket(name).Put(ctx, "k", []byte(`{"items": [], "title": "new"}`))
