@@ -1,4 +1,4 @@
-//! What the law check passes to a data type or a wrapped library, and gets back.
+//! What the law check passes to a data type or a wrapped library, and gets back; and the laws that a resolver claims.
 //!
 //! Invariant: nothing here needs Wasmtime, because `fuzz/decoders.rs` compiles the law check without it.
 
@@ -51,4 +51,25 @@ pub enum EditKind {
     Add,
     Remove,
     Replace,
+}
+
+/// Laws of a resolver.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Laws {
+    pub commutative: bool,
+    pub associative: bool,
+    pub idempotent: bool,
+}
+
+impl Laws {
+    /// Those that hold, or are claimed.
+    pub fn names(&self) -> Vec<String> {
+        let named = [
+            (self.commutative, "commutative"),
+            (self.associative, "associative"),
+            (self.idempotent, "idempotent"),
+        ];
+        let claimed = named.into_iter().filter(|(claimed, _)| *claimed);
+        claimed.map(|(_, name)| name.to_owned()).collect()
+    }
 }

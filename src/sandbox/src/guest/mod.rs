@@ -22,9 +22,10 @@ pub mod updater;
 mod wit_types;
 mod write_extras;
 
+pub use call_types::Laws;
 pub use declared_limits::DeclaredLimits;
 pub use host::{GuestLog, LogLine};
-pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
+pub use report::{CallReport, Description, ParamsError, ReportSource, Sample};
 pub use wit_types::Level;
 
 pub(crate) use backstop::CallClock;

@@ -4,6 +4,7 @@
 //!
 //! Invariant: everything that a guest wrote in here was bounded before it was copied out of the guest.
 
+use super::call_types::Laws;
 use super::declared_limits::DeclaredLimits;
 use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
@@ -122,27 +123,6 @@ pub struct Description {
     pub fixtures: Vec<String>,
     /// From a script's extras `warning`.
     pub warnings: Vec<String>,
-}
-
-/// Laws of a resolver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Laws {
-    pub commutative: bool,
-    pub associative: bool,
-    pub idempotent: bool,
-}
-
-impl Laws {
-    /// Those that hold, or are claimed.
-    pub fn names(&self) -> Vec<String> {
-        let named = [
-            (self.commutative, "commutative"),
-            (self.associative, "associative"),
-            (self.idempotent, "idempotent"),
-        ];
-        let claimed = named.into_iter().filter(|(claimed, _)| *claimed);
-        claimed.map(|(_, name)| name.to_owned()).collect()
-    }
 }
 
 /// A call that the author considers typical.

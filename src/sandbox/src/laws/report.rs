@@ -10,7 +10,7 @@ use super::law::Law;
 use super::operations::report::{OperationReport, TypeGrade};
 use super::outcome::{TrialOutcome, shown, shown_json};
 use super::script_story::{PLAIN_KEY, ScriptStory};
-use crate::guest::Laws;
+use crate::guest::call_types::Laws;
 use rejoin_core::bucket::ValidatorSight;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
