@@ -1,6 +1,6 @@
-// For the clients' tests of warnings: a rule that is not commutative, and an export that has no effect.
+// For the clients' tests of warnings: a rule that is not commutative, and a global that scripts do not have.
 
-export const cases = "none";
+export const download = () => fetch("/items");
 export const examples = [{ items: [1] }, { items: [2] }];
 
 /** @type {(a: { items: number[] }, b: { items: number[] }) => { items: number[] }} */

@@ -128,6 +128,11 @@ async fn without_any_owner_reads_fail_or_are_marked_and_writes_go_on() {
     let http = Http::at(harness.cluster.url(up));
     let deposited = http.send(&deposit, &[], r#"{"increment": 1}"#).await;
     assert_eq!(deposited.status, 204, "{deposited:?}");
+    let reset = http.send(&deposit, &[], r#"{"reset": true}"#).await;
+    assert_eq!(
+        (reset.status, &reset.json()["outcome"]),
+        (503, &"not-stored".into())
+    );
     let balance = format!("GET {account}");
     http.ask(&balance).await.is_problem(503, "NO_WHOLE_REPLICA");
     let part = http.ask(&format!("{balance}?allow_partial=true")).await;

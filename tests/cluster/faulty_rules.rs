@@ -67,6 +67,12 @@ async fn faulty_resolver_is_bound_only_with_an_override_and_its_correction_merge
         );
         assert_warns(&harness, &format!("{line} --allow-unlawful"), &finding[..2]).await;
     }
+    let http = Http::at(harness.cluster.url(0));
+    let properties = r#"{"n": 1, "resolver": "first-wins"}"#;
+    let refused = http.send("PUT /v1/buckets/d", &[], properties).await;
+    assert_eq!(refused.json()["reason"], "UNLAWFUL_RESOLVER");
+    http.ok("PUT /v1/buckets/d?allow_unlawful=true", properties)
+        .await;
     assert_warns(&harness, "plugin activate c first-wins", &finding).await;
     assert_eq!(warnings(&harness, "bucket set b --ttl 1h").await, "");
     for line in [

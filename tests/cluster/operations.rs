@@ -283,7 +283,7 @@ async fn counter_goes_on_across_an_activation_a_rollback_and_an_unmerge() {
     let mut next = plugin_bytes("counter.wasm").to_vec();
     let version = next
         .windows(6)
-        .position(|bytes| bytes.ends_with(b"1.3.0") && bytes[0] != b'@');
+        .position(|bytes| bytes.ends_with(b"1.4.0") && bytes[0] != b'@');
     next[version.expect("its version") + 5] = b'1';
     let next = nodes[0].push(next.into()).await.plugin.expect("a plugin");
     harness

@@ -68,14 +68,14 @@ test("a_script_is_tried_on_real_conflicts_then_corrected_and_activated", async (
   await page.reload();
   assert.equal(await source.inputValue(), misspelt);
 
-  await source.fill(`${TAGS.replace(".sort()", "")}const view = 1;\n`);
+  await source.fill(`${TAGS.replace(".sort()", "")}export const later = () => setTimeout(later);\n`);
   await tryScript(page);
   const report = card(page, "Law report");
   await see(report, "It is not commutative");
   await see(report.locator(".facts"), '{"tags":[');
   await see(report.locator(".facts"), /^merge\(b, a\) = /);
   await see(report, "tags.js:2");
-  await see(report.locator(".notice"), "Warning: view has no effect");
+  await see(report.locator(".notice"), /Warning:.*setTimeout/);
   await checkPage(page, "script-counterexample");
 
   await source.fill(TAGS);

@@ -30,7 +30,9 @@ test("misused module is refused with the remedy", () => {
     [ruled("record({ a: max, b: (x, y) => x + y })", "export const examples = [{ a: 1 }];"), /function for .b is your own/],
     [ruled("record({ a: union })", "export const examples = [{ a: 1 }];"), /\.a is 1, and `union` takes an array/],
     [ruled("record({ best: max })", type), /\.by .*no rule/],
-    [ruled("record({ best: max, by: max, note: edited })", type), /\.note has `edited`/],
+    [ruled("record({ best: max, by: max, note: edited })", type), /data type gets no ancestor/],
+    [ruled("max", "export const examples = [1], cases = { siblings: [1, 2], merged: 2 };"), /must be an array of cases/],
+    [ruled("max", "export const examples = [1];\nfunction upgrade(n) { return n; }"), /`upgrade` has no effect/],
     ['import { sum } from "rejoin";', /has no `sum`; it exports \{ byId/],
     ['import { native } from "runtime/native.js";', /only the built-in module/],
     [ruled("max", "export const cases = [{ siblings: [1, 2], result: 2 }];"), /unknown field `result`/],
@@ -68,7 +70,7 @@ test("script gets the ancestor however it asks, and is searched with one", () =>
   assert.throws(() => push(ruled("record({ n: max }, edited)")).merge([{ n: 1 }, { n: 2 }], tooDeep), /cannot read the ancestor/);
   assert.deepEqual(push(ruled("record({ ancestor: max })")).extras("three-way"), []);
   assert.throws(() => push(`${examples} ${pick} export const merge = (a, b, base) => pick(a, b, base);`), /not the ancestor itself/);
-  assert.match(push(ruled("(a, b) => edited(a, b)", examples)).warnings, /`edited` gets no ancestor/);
+  assert.throws(() => push(ruled("(a, b) => edited(a, b)", examples)), /`edited` gets no ancestor/);
 });
 
 test("old formats pass through upgrade before merge, apply and view", () => {

@@ -25,9 +25,7 @@ test("stored judges both values in the current format, and shows an unusable pre
   assert.throws(() => put({ role: 1 }), /TypeError/);
   assert.deepEqual([extras("script-upgrade"), upgrade('{"role":"a","b":[2,1]}')], [["yes"], { roles: ["a"], b: [2, 1] }]);
   assert.throws(() => upgrade("{"), /not JSON/);
-  const older = script(body, UPGRADE, "outcomes");
-  assert.throws(() => older.put({ role: "a" }), { message: '[{"role":"a"},{}]' });
-  assert.deepEqual(older.extras("script-upgrade"), ["no"]);
+  assert.throws(() => script(body, UPGRADE, "outcomes"), /`upgrade` is not applied/);
   assert.throws(() => script("", "export const upgrade = (v) => v.old ?? v;").put({ old: { old: { owner: 1 } } }), /changes this value again/);
 });
 
@@ -81,6 +79,21 @@ test("binding names each param that is read but absent", () => {
   }
 });
 
+test("validator that remembers earlier writes is refused, and one with a cache is not", () => {
+  const memory = "const seen = new Set();";
+  assert.throws(() => script('if (seen.has(next.email)) throw Error("taken"); seen.add(next.email);', memory), /refuses the same one.*taken/);
+  assert.throws(() => push(`${memory} export function validate(next) { if (seen.has(next.email)) throw 1; seen.add(next.email); }`), /refuses the same one/);
+  assert.equal(script('if (!seen.has(next.id) && next.id === "root") throw 1; seen.add("checked");', memory).put({ id: "a" }), "");
+});
+
+test("merge, apply and view fail if they compare with an absent param", () => {
+  const capped = "(n, { params }) => (n > params.cap ? 0 : n)";
+  const type = push(`const capped = ${capped}; export const operations = [1, 2];
+    export const merge = (a, b, call) => capped(Math.max(a, b), call), apply = (_, n, call) => capped(n, call), view = capped;`);
+  for (const call of [() => type.merge([1, 2]), () => type.apply(1, 2), () => type.view(1)]) assert.throws(call, /`params.cap`/);
+  assert.equal(push("export const examples = [1], merge = (a, b, { params }) => Math.min(Math.max(a, b), params.cap ?? 9);").merge([1, 20]), 9);
+});
+
 test("validator refuses a write that was compared with an absent param, and defaults work", () => {
   for (const limit of ["params.limit", "params.limit * 100", "params.limit + 1", "params.limit?.high"]) {
     assert.throws(() => script(`if (next.n > (params.other ?? 9) || next.n > ${limit}) throw 1;`).put({ n: 5 }), /`params.limit`/);
@@ -101,12 +114,15 @@ test("unhandled rejection or pending job fails the call of every export", () => 
   const helper = 'async function check(n) { if (n === 7) throw Error("seven"); if (n === 8) await n; }';
   assert.throws(() => script("if (!check(next)) throw 1;", helper), /cannot wait for an `async` helper/);
   assert.throws(() => script(`${HIDDEN} if (!check(1)) throw 1;`, helper).put({ id: "zzz" }), /cannot wait for an `async` helper/);
-  const type = push(`${helper} export const operations = [1, 2], apply = (_, n) => (check(n), n), view = (n) => (check(n), n);
-    export const merge = (a, b) => (check(a), Math.max(a, b));`);
-  const { upgrade } = script("", `${helper} export const upgrade = (n) => (check(n), n);`);
+  assert.throws(() => push(`${helper} export const examples = [1], merge = (a, b) => (check(a) ? a : b);`), /`merge` cannot wait/);
+  const rarely = `${helper} const rarely = (n) => /^7\\.2\\d$/.test(n) && check(Math.round(n * 100) % 10);`;
+  const type = push(`${rarely} export const operations = [1, 2], apply = (_, n) => (rarely(n), n), view = (n) => (rarely(n), n);
+    export const merge = (a, b) => (rarely(a), Math.max(a, b));`);
+  const { upgrade } = script("", `${rarely} export const upgrade = (n) => (rarely(n), n);`);
   for (const call of [type.view, (n) => type.apply(1, n), (n) => type.merge([n, 1]), (n) => upgrade(String(n))]) {
-    assert.throws(() => call(7), /seven \(rule.js:1\)/);
-    assert.throws(() => call(8), /before its asynchronous work/);
+    assert.throws(() => call(7.27), /seven \(rule.js:1\)/);
+    assert.throws(() => call(7.28), /before its asynchronous work/);
+    assert.throws(() => call(7.21), /cannot wait for an `async` helper/);
     call(1);
   }
   assert.throws(() => script("", `${helper} check(7);`), /seven/);
@@ -187,7 +203,9 @@ test("push refuses code that has no effect, and not its correct relatives", () =
     ['if (previous === null && next.status !== "placed") throw Error("new");', /not null.*new \(rule.js:2\)/],
     ['if (previous !== null) return; if (next.status === "paid") throw 1;', /not null/],
     ["metadata.by = caller;", /changes `metadata`/],
-    ['next = { ...next, role: "member" };', /copy is never stored/],
+    ['if (action === "update" && previous.action !== next.action) throw 1;', /`action` is never "update"/],
+    ['const copy = { ...next, role: "member" };', /copy is never stored/],
+    ['if (!next.name) throw 1; next = { ...next, role: "member" };', /gives `next` a new value/],
     [`${generator} check(next);`, /generator `check`/],
     ["return { ...next };", /returned an object/],
   ]) {

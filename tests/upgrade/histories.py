@@ -48,7 +48,7 @@ class DocumentHistory(History):
 
 TYPES = [
     History("counter", {"increment": 1}, 1, {"increment": 20}, {"increment": -300}, -279, {"increment": 4000}, 3721),
-    History("max", {"offer": 5}, 5, {"offer": 7.5}, {"offer": 6}, 7.5, {"offer": "text"}, "text"),
+    History("max", {"offer": 5}, 5, {"offer": 7.5}, {"offer": 6}, 7.5, {"offer": 8}, 8),
     History("min", {"offer": "text"}, "text", {"offer": 3}, {"offer": -2}, -2, {"offer": -2.5}, -2.5),
     History(
         "set",

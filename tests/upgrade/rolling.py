@@ -3,7 +3,7 @@
 usage: PYTHONPATH=SOURCES_OF_THE_PYTHON_CLIENT rolling.py OLD_BINARY NEW_BINARY ENGINE
 
 Each upgraded node has to compile its plugins again. While both releases are in the cluster, it is also backed up, gets
-a new script and changes its weights.
+a new script and changes its weights. After the last node, the cluster upgrades the validator's script by itself.
 
 Invariant: no request fails, and every acknowledged write is stored exactly once.
 """
@@ -31,14 +31,14 @@ def start_upgraded(node: Node, new: Path) -> None:
     # Two releases may have the same compiler, and could then use each other's native code.
     shutil.rmtree(node.folder / node.name / "plugins/native")
     node.command = new
-    node.start(new, {"REJOIN_NATIVE_CACHE": "/dev/null"})
+    node.start(new, {"REJOIN_NATIVE_CACHE": "/dev/null", "REJOIN_UPGRADE_PLUGINS": "true"})
     until(f"{node.name} is ready", lambda: fetch(f"http://{node.metrics}/readyz"), COMPILE_SECONDS_MAX)
 
 
-def write_validated(node: Node) -> None:
+def write_validated(node: Node, stage: str) -> None:
     """As a caller behind a load balancer, who has no other node to turn to."""
     for number in range(KEYS):
-        node.http(f"orders/keys/ready-{node.name}-{number}", put=b'{"total":1}')
+        node.http(f"orders/keys/{stage}-{node.name}-{number}", put=b'{"total":1}')
     node.require_refused("put orders negative", '{"total":-1}', "the total is negative")
 
 
@@ -79,9 +79,14 @@ def cluster_versions(cluster: Cluster) -> set[int]:
     return {node.ask("cluster members")["cluster_version"] for node in cluster.nodes}
 
 
+def validator(node: Node) -> object:
+    return json.loads(node.http("orders"))["bucket"]["properties"]["validator"]
+
+
 def upgrade(cluster: Cluster, client: rejoin.Client, new: Path) -> str:
     first, _, last = cluster.nodes
     [version_before] = cluster_versions(cluster)
+    script_before = validator(first)
     consumer = Consumer("page_size=100")
     consumer.catch_up(first, "notes")
     saves: list[Request] = []
@@ -89,11 +94,12 @@ def upgrade(cluster: Cluster, client: rejoin.Client, new: Path) -> str:
         load.wait_for_rounds()
         for node in cluster.nodes:
             require_equal("the cluster version before the last upgrade", cluster_versions(cluster), {version_before})
+            require_equal("the validator before the last upgrade", validator(first), script_before)
             retry_saves(cluster, saves)
             node.stop()
             load.wait_for_rounds()
             start_upgraded(node, new)
-            write_validated(node)
+            write_validated(node, "ready")
             until(f"{node.name} is repaired", lambda node=node: node.lines("cluster repair --now"))
             cluster.settle()
             require(any((node.folder / node.name / "plugins/native").iterdir()), f"{node.name} has compiled nothing")
@@ -107,6 +113,8 @@ def upgrade(cluster: Cluster, client: rejoin.Client, new: Path) -> str:
         [version] = {node["protocol"][-1] for node in first.ask("cluster members")["nodes"]}
         until(f"the cluster version is {version}", lambda: cluster_versions(cluster) == {version})
         retry_saves(cluster, saves)
+        until("the script is upgraded", lambda: validator(last) != script_before, COMPILE_SECONDS_MAX)
+        write_validated(last, "upgraded")
         first.lines("plugin upgrade --all")
         load.wait_for_rounds()
 

@@ -24,7 +24,7 @@ def test_an_unlawful_script_is_pushed_but_bound_only_with_an_override(caplog: py
     with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
         plugin = client.push_script(SCRIPT.name, SCRIPT.read_text())
         assert (plugin.name, plugin.version, plugin.grade) == ("append", "1.0.0", 0)
-        assert "plugin append: the export `cases` is not checked" in caplog.text
+        assert "plugin append: fetch is not available" in caplog.text
         assert asyncio.run(push_again()) == plugin
 
         name = uuid4().hex

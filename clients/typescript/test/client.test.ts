@@ -46,7 +46,7 @@ for (const [name, connect] of Object.entries(transports)) {
       await assert.rejects(client.createBucket(`${name}-lists`, { resolver: plugin.digest }), /not commutative/);
       await client.createBucket(`${name}-lists`, { resolver: plugin.digest, allowUnlawful: true });
       const logged = warn.mock.calls.map((call) => call.arguments[0]).join("\n");
-      assert.match(logged, /rejoin: plugin append-\w+: the export `cases` is not checked/);
+      assert.match(logged, /rejoin: plugin append-\w+: fetch is not available/);
       assert.match(logged, /rejoin: bucket \w+-lists: .*not commutative/);
       const { warnings } = await client.bucket(`${name}-lists`, text).put("k", '{"items": [], "title": "new"}');
       assert.match(warnings.join(), /title/);

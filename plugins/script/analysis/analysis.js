@@ -8,10 +8,10 @@ import { prepare } from "../runtime/environment.js";
 import { native } from "../runtime/native.js";
 import { exactNumber } from "../runtime/numbers.js";
 import { asyncHelper, Script } from "../runtime/script.js";
-import { ancestorUse } from "./ancestor.js";
+import { usesAncestor } from "./ancestor.js";
 import { casesOf, fixturesOf, mergingValues } from "./cases.js";
 import { Exploration } from "./exploration.js";
-import { checkedFunctions, EXAMPLES_MAX, ignoredNames, texts } from "./exports.js";
+import { checkedFunctions, checkNames, EXAMPLES_MAX, isHelper, texts } from "./exports.js";
 import { Place } from "./generator.js";
 import { examineGlobals } from "./globals.js";
 import { declaredShape, inferredShape } from "./inference.js";
@@ -106,7 +106,8 @@ class Analysis {
     const { module } = script;
     this.script = script;
     this.functions = checkedFunctions(script, tokens);
-    this.warnings = [...globals.warnings.map(placed), ...ignoredNames(script, tokens)];
+    checkNames(script, tokens);
+    this.warnings = globals.warnings.map(placed);
     this.examples = [...new Set([...texts(script, "examples"), ...texts(script, "cases", mergingValues(module).slice(0, EXAMPLES_MAX))])];
     if (module.merge && !module.apply && !script.rule && !this.examples.length) throw noExamples();
     /** @type {Plan} */
@@ -115,9 +116,7 @@ class Analysis {
     if (domain.isDeclared) domain.values = declaredShape(module.shape);
     this.values = this.typicalValues().map(parse);
     this.site = script.rule && new Site(script.rule, this.values);
-    const ancestor = ancestorUse(script, this.site, tokens);
-    this.isThreeWay = ancestor.isThreeWay;
-    this.warnings.push(...ancestor.warnings);
+    this.isThreeWay = usesAncestor(script, this.site, tokens);
     this.searcher = new Search(script, this.inferShapes(), this.vocabulary, this.isThreeWay);
   }
 
@@ -127,7 +126,9 @@ class Analysis {
     const { merge, apply, upgrade } = script.module;
     plan.domain.upgrades = appliesUpgrade(script.module, tokens);
     if (upgrade !== undefined && !plan.domain.upgrades) {
-      this.warnings.push('`upgrade` is not applied to stored values: it must be a function beside `validates = "stored"`, or beside a `merge` that does not call it');
+      const problem = '`upgrade` is not applied to stored values: it must be a function beside `validates = "stored"`, or beside a `merge` that does not call it';
+      if (!isHelper(tokens, "upgrade")) throw problem;
+      this.warnings.push(problem);
     }
     const current = upgraded(script, examples);
     const nexts = plan.domain.upgrades ? casesOf(script.module, "validate").flatMap(({ next, ok }) => (ok && next ? native.write(next) : [])) : [];
@@ -208,6 +209,7 @@ class Analysis {
     const { script, plan } = this;
     const { module, domain } = script;
     const warnings = [];
+    let problem;
     if (module.validate) {
       const exploration = new Exploration(script, this.vocabulary);
       const writes = this.writes().map((write) => ({ ...write }));
@@ -224,11 +226,11 @@ class Analysis {
         plan.paramTrials.copied = [...probes.copied.values()];
         plan.paramTrials.operands = [...probes.operands.values()];
       }
-      if (script.asynchronous.has("validate")) throw `${asyncHelper("validate")} (${file})`;
-      if (exploration.problem) throw exploration.problem;
+      problem = exploration.problem;
       warnings.push(...exploration.warnings.values());
     }
-    warnings.push(...Array.from(script.asynchronous, asyncHelper));
+    if (script.asynchronous) throw `${asyncHelper(script.asynchronous)} (${file})`;
+    if (problem) throw problem;
     for (const warning of warnings) plan.extras.push(["warning", /** @type {any} */ (warning).toWellFormed()]);
     return { plan: JSON.stringify(plan) };
   }
@@ -236,7 +238,7 @@ class Analysis {
   describe() {
     const { module, domain } = this.script;
     const { extras } = this.plan;
-    const { fixtures, warnings } = fixturesOf(module, domain.sight.level);
+    const fixtures = fixturesOf(module, domain.sight.level);
     extras.push(["script", `${file}:${lineOf(this.tokens, module.merge ? "merge" : "validate")}`]);
     if (module.validate) extras.push(["validates", domain.sight.level]);
     extras.push(["script-engine", ENGINE_GENERATION]);
@@ -254,7 +256,7 @@ class Analysis {
       extras.push(["fields", layout.length <= LAYOUT_LENGTH_MAX ? layout : '"a rule with too many fields"']);
     }
     for (const fixture of fixtures) extras.push(["fixture", fixture]);
-    for (const warning of new Set([...this.warnings, ...warnings])) extras.push(["warning", warning]);
+    for (const warning of new Set(this.warnings)) extras.push(["warning", warning]);
   }
 
   /** @returns {string} */

@@ -4,8 +4,6 @@ import { CALL_PARTS, PROBED } from "../runtime/write.js";
 import { Parameters } from "./parameters.js";
 import { lineOf, usesRule } from "./source.js";
 
-/** Begins a warning that a node leaves out for a bucket that merges edits. */
-export const WITHOUT_EDITS = "without `--edits`, ";
 const PARTS = ["ancestor", ...CALL_PARTS, ...PROBED];
 const SIGNATURE = "it is called with (a, b, { ancestor, key, params })";
 
@@ -14,15 +12,14 @@ const SIGNATURE = "it is called with (a, b, { ancestor, key, params })";
  * @param {import("../runtime/script.js").Script} script
  * @param {import("./rule-shape.js").Site | undefined} site
  * @param {import("./tokens.js").Token[]} tokens
- * @returns {{ isThreeWay: boolean, warnings: string[] }}
+ * @returns {boolean}
  */
-export function ancestorUse({ module, file }, site, tokens) {
-  if (!module.merge) return { isThreeWay: false, warnings: [] };
+export function usesAncestor({ module, file }, site, tokens) {
+  if (!module.merge) return false;
   const place = `(${file}:${lineOf(tokens, "merge")})`;
   const hasEdited = usesRule(tokens, "edited");
   const isNamed = hasEdited || tokens.some(({ text }) => text === "ancestor");
   const functions = site ? site.ownSites().map(({ path, rule }) => [`the function for ${path}`, rule.own]) : [["`merge`", module.merge]];
-  const warnings = [];
   let uses = Boolean(site?.has("edited"));
   for (const [name, code] of functions) {
     const parameters = new Parameters(code);
@@ -33,7 +30,7 @@ export function ancestorUse({ module, file }, site, tokens) {
     if (parameters.seemsOlderValue(2)) throw `the third argument of ${name} is not the ancestor itself; ${SIGNATURE} ${place}`;
     uses ||= parts.includes("ancestor") || (escapes && isNamed);
   }
-  if (hasEdited && !uses) warnings.push(`${WITHOUT_EDITS}\`edited\` gets no ancestor; pass your function's third argument on to the rule ${place}`);
-  if (uses && module.apply) warnings.push(`the \`merge\` of a data type gets no ancestor ${place}`);
-  return { isThreeWay: uses && !module.apply, warnings };
+  if (hasEdited && !uses) throw `\`edited\` gets no ancestor; pass your function's third argument on to the rule ${place}`;
+  if (uses && module.apply) throw `the \`merge\` of a data type gets no ancestor; merge two states without one ${place}`;
+  return uses;
 }

@@ -22,13 +22,11 @@ const USAGE = "write { siblings: [a, b], merged }, { next, ok: true } or { opera
 /**
  * @param {Record<string, any>} module
  * @param {Level} level
- * @returns {{ fixtures: string[], warnings: string[] }}
+ * @returns {string[]}
  */
 export function fixturesOf(module, level) {
   const { cases = [] } = module;
-  if (!Array.isArray(cases) || (cases.length && !cases.some(formOf))) {
-    return { fixtures: [], warnings: [`the export \`cases\` is not checked, because it is no array of cases; ${USAGE}`] };
-  }
+  if (!Array.isArray(cases)) throw `the export \`cases\` must be an array of cases; ${USAGE}`;
   const fixtures = cases.map((given, index) => {
     try {
       return native.write({ name: `cases[${index}]`, ...fixture(given, module, level) });
@@ -39,7 +37,7 @@ export function fixturesOf(module, level) {
   if (fixtures.length > CASES_MAX || fixtures.join("").length > CASES_LENGTH_MAX) {
     throw `\`cases\` may have at most ${CASES_MAX} cases and ${CASES_LENGTH_MAX} characters; put the others into fixture files`;
   }
-  return { fixtures, warnings: [] };
+  return fixtures;
 }
 
 /**

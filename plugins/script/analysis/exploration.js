@@ -106,11 +106,20 @@ export class Exploration {
     }
     const isNew = this.reached.size > size;
     if (isNew) this.distinct.push(text);
+    if (isNew && !refusal) this.checkRepeated(write);
     if (isNew && (absent.length || refusal)) this.leads.push({ text, absent });
     const isOrdinary = action === (this.script.module.apply ? "apply" : "put");
     if (!refusal && isOrdinary) this.checkAccepted(write, action);
     if (!refusal && isOrdinary && isNew && write.previous === undefined) this.planUpdates(write);
     return isNew;
+  }
+
+  /** @param {Write} write One that was accepted. */
+  checkRepeated(write) {
+    const { refusal } = this.call(write);
+    if (!refusal) return;
+    const cause = "`validate` accepts a write and then refuses the same one, but on a node no call sees what an earlier one has left in a variable";
+    this.problem ??= `${cause}; to keep a value unique, make it a key: ${this.script.explain(refusal.error)}`;
   }
 
   /**

@@ -42,20 +42,25 @@ export function checkedFunctions({ module, file }, tokens) {
 }
 
 /**
- * Throws for a name whose absence leaves writes unchecked.
+ * Throws for a name that the script declares in vain.
  * @param {Script} script
  * @param {Token[]} tokens
- * @returns {string[]} Warnings.
  */
-export function ignoredNames({ module, file }, tokens) {
+export function checkNames({ module, file }, tokens) {
   const unused = unusedNames(tokens, ["function", "const", "let", "var"]);
   const ignored = (/** @type {string} */ name, /** @type {string} */ cause) => `\`${name}\` has no effect, because ${cause} (${file}:${lineOf(tokens, name)})`;
-  const isHelper = (/** @type {string} */ name) => tokens.some((_, index) => reads(tokens, index, name, "(") && !reads(tokens, index - 1, "function"));
-  const misspelt = Object.keys(module).find((name) => /^validat/i.test(name) && !module.validate && !isHelper(name));
+  const misspelt = Object.keys(module).find((name) => /^validat/i.test(name) && !module.validate && !isHelper(tokens, name));
   if (misspelt) throw ignored(misspelt, "the script exports no `validate`; rename it, or remove it");
-  const vital = unused.find((name) => name === "validate" || name === "validates" || (name === "shape" && module.validate));
-  if (vital) throw ignored(vital, "it is not exported; write `export` before it, or remove it");
-  return OPTIONAL.filter((name) => unused.includes(name)).map((name) => ignored(name, "it is not exported"));
+  const hidden = OPTIONAL.find((name) => unused.includes(name));
+  if (hidden) throw ignored(hidden, "it is not exported; write `export` before it, or remove it");
+}
+
+/**
+ * Whether the script calls a function of this name itself.
+ * @type {(tokens: Token[], name: string) => boolean}
+ */
+export function isHelper(tokens, name) {
+  return tokens.some((_, index) => reads(tokens, index, name, "(") && !reads(tokens, index - 1, "function"));
 }
 
 /**

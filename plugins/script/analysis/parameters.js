@@ -66,6 +66,29 @@ export class Parameters {
   }
 
   /**
+   * Whether a variable of this name may be declared or assigned after the parameters.
+   * @param {string} name
+   * @returns {boolean}
+   */
+  isBoundInBody(name) {
+    const end = closing(this.tokens, this.starts.at(-1) ?? 0);
+    return this.mentions(name).some((index) => index > end && isBinding(this.tokens, index));
+  }
+
+  /**
+   * Whether the last use of a parameter is to give it a new object, which nobody then sees.
+   * @param {number} position
+   * @returns {boolean}
+   */
+  isReplacedInVain(position) {
+    const { tokens } = this;
+    const mentions = this.mentions(tokens[this.starts[position] ?? -1]?.text ?? "").slice(1);
+    const isInLoop = (/** @type {number} */ index) => tokens.slice(0, index).some(({ kind, text }) => kind === "name" && ["for", "while", "do"].includes(text));
+    const isLast = (/** @type {number} */ index) => mentions.every((other) => other < closing(tokens, index + 2));
+    return mentions.some((index) => reads(tokens, index + 1, "=", "{") && isLast(index) && !isInLoop(index));
+  }
+
+  /**
    * @param {number} opening
    * @param {Use} use
    */

@@ -1,10 +1,12 @@
 // Warns of rules that keep the siblings, or that need a bucket with edits, where their author may not expect it.
 
-import { WITHOUT_EDITS } from "./ancestor.js";
 import { lineOf, usesRule } from "./source.js";
 
 /** @typedef {import("./rule-shape.js").Site} Site */
 /** @typedef {import("./tokens.js").Token} Token */
+
+/** Begins a warning that a node leaves out for a bucket that merges edits. */
+const WITHOUT_EDITS = "without `--edits`, ";
 
 /** @type {(script: import("../runtime/script.js").Script, site: Site | undefined, tokens: Token[], isThreeWay: boolean) => string[]} */
 export function pitfalls({ file, module }, site, tokens, isThreeWay) {

@@ -6,6 +6,7 @@ import { quietly, supply, undefinedParam } from "../runtime/absent.js";
 import { native } from "../runtime/native.js";
 import { PROBED, trialCall } from "../runtime/write.js";
 import { parse, withField } from "./exploration.js";
+import { Parameters } from "./parameters.js";
 import { reads, tokenize } from "./tokens.js";
 
 /** @typedef {import("./exploration.js").Write} Write */
@@ -37,6 +38,9 @@ export class Probes {
   run(writes) {
     const { exploration } = this;
     if (!resumesGenerator(() => exploration.run(writes))) this.findIdleGenerator();
+    if (new Parameters(exploration.script.module.validate).isReplacedInVain(0)) {
+      exploration.problem ??= "`validate` gives `next` a new value, which is never stored; throw to refuse the write";
+    }
     const own = [...writes, '{"next":{}}'];
     const probe = (/** @type {(text: string) => void} */ check) => {
       quietly(() => native.bounded(() => [...own, ...exploration.distinct].forEach(check), POLLS_MAX));

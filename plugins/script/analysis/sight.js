@@ -40,7 +40,8 @@ export function chooseSight(script, tokens, examples) {
   sight.isDeclared = Boolean(declared);
   const mayReadMore = write.escapes || names.some((name) => !CALL_PARTS.includes(name));
   sight.level = declared ?? (mayReadMore || forbidsDeletes(script, parameters, place) ? "stored" : "views");
-  const warnings = write.needed.includes("action") && !parameters.use(0).needed.includes("action") ? checkedActions(parameters, place) : [];
+  const mayBeField = parameters.isBoundInBody("action") || reads(parameters.tokens, parameters.starts[0] ?? 0, "{");
+  const warnings = write.needed.includes("action") && !(mayBeField && parameters.use(0).needed.includes("action")) ? checkedActions(parameters, place) : [];
 
   const values = examples.length ? examples.slice(0, 3) : ["{}"];
   const tryPuts = () => values.map((value) => errorOf(script, value, "put", value));
@@ -124,7 +125,8 @@ function isAlternative({ tokens }, name) {
  * @param {string} place
  * @returns {string[]} Warnings.
  */
-function checkedActions({ tokens, starts }, place) {
+function checkedActions(parameters, place) {
+  const { tokens, starts } = parameters;
   const write = tokens[starts[1] ?? 0]?.text ?? "";
   const compared = tokens.flatMap((_, index) => {
     const first = reads(tokens, index - 2, write, ".") ? index - 2 : index;
@@ -140,7 +142,7 @@ function checkedActions({ tokens, starts }, place) {
   const names = compared.filter(({ kind, text }) => kind === "string" && text).map(({ text }) => text);
   const warnings = names.filter((name) => !ACTIONS.includes(name)).map((name) => `\`action\` is never "${name}"; it is one of ${ACTIONS.join(", ")} ${place}`);
   const isDataToo = tokens.some((_, index) => reads(tokens, index, ".", "action") && !reads(tokens, index - 1, write));
-  if (warnings.length && !isDataToo) throw warnings[0];
+  if (warnings.length && !(isDataToo && parameters.isBoundInBody("action"))) throw warnings[0];
   return warnings;
 }
 

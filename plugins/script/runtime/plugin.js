@@ -82,8 +82,9 @@ export function resolve(key, siblings, extras, params) {
       script.fitting(siblings[0] ?? "", call(key, params));
       return [OK, "", ""];
     }
-    if (extras.edits && script.rule) return [OK, new VariantMerge(script, call(key, params)).run(script.rule, siblings), ""];
-    return [OK, script.merge(siblings, call(key, params), extras.ancestor), ""];
+    const rule = extras.edits && script.rule;
+    const merged = withParams(key, params, (given) => (rule ? new VariantMerge(script, given).run(rule, siblings) : script.merge(siblings, given, extras.ancestor)));
+    return [OK, merged, ""];
   } catch (error) {
     // A misspelt name is no decision to keep the siblings, and the law check has to see it.
     if (error instanceof ReferenceError && !extras.upgrade) throw script.explain(error);
@@ -98,18 +99,8 @@ export function resolve(key, siblings, extras, params) {
 export function validate(key, value, extras, params, keyBytes) {
   return refusing("", () => {
     if (plan.domain.sight.level === "stored") checkEncoding(keyBytes, extras.document ? undefined : value);
-    const operands = native.undefinedOperands();
-    validateWrite(call(key, params), value, extras);
-    if (!plan.paramTrials || native.undefinedOperands() === operands) return "";
-    const name = undefinedParam((onRead) => {
-      const watched = call(key, params);
-      watchAbsent(watched.params, ["params"], onRead);
-      for (const path of plan.paramTrials?.copied ?? []) supply(watched, path, onRead);
-      validateWrite(watched, value, extras);
-    });
-    if (!name) return "";
-    const message = `${script.file} compares or calculates with \`${name}\`, which the params do not have; set it, or give it a default with \`??\``;
-    throw { code: "missing-param", message };
+    withParams(key, params, (given) => validateWrite(given, value, extras));
+    return "";
   });
 }
 
@@ -118,12 +109,35 @@ export function validate(key, value, extras, params, keyBytes) {
  *   params: ArrayBuffer) => Answer}
  */
 export function apply(key, state, operation, actor, counter, now, params) {
-  return refusing("", () => script.apply(state, operation, { ...call(key, params), actor, counter, now }));
+  return refusing("", () => withParams(key, params, (given) => script.apply(state, operation, { ...given, actor, counter, now })));
 }
 
 /** @type {(key: string, state: ArrayBuffer, params: ArrayBuffer) => Answer} */
 export function view(key, state, params) {
-  return refusing("application/json", () => script.view(state, call(key, params)));
+  return refusing("application/json", () => withParams(key, params, (given) => script.view(state, given)));
+}
+
+/**
+ * Makes a call, and throws if it has compared or calculated with a param that the bucket lacks.
+ * @template T
+ * @param {string} key
+ * @param {ArrayBuffer} params
+ * @param {(given: import("./script.js").Call) => T} work
+ * @returns {T}
+ */
+function withParams(key, params, work) {
+  const operands = native.undefinedOperands();
+  const result = work(call(key, params));
+  if (!plan.paramTrials || native.undefinedOperands() === operands) return result;
+  const name = undefinedParam((onRead) => {
+    const watched = call(key, params);
+    watchAbsent(watched.params, ["params"], onRead);
+    for (const path of plan.paramTrials?.copied ?? []) supply(watched, path, onRead);
+    work(watched);
+  });
+  if (!name) return result;
+  const message = `${script.file} compares or calculates with \`${name}\`, which the params do not have; set it, or give it a default with \`??\``;
+  throw { code: "missing-param", message };
 }
 
 /** @type {(given: import("./script.js").Call, value: ArrayBuffer, extras: Record<string, ArrayBuffer | undefined>) => void} */

@@ -46,8 +46,8 @@ export class Script {
     native.finish();
     usage.isDataType = Boolean(this.module.apply);
     this.domain = domain;
-    /** @type {Set<string>} The exports that have made a promise. */
-    this.asynchronous = new Set();
+    /** @type {string | undefined} The first export that has made a promise. */
+    this.asynchronous = undefined;
     /** How `merge` is built, if it is a rule of the module "rejoin". */
     this.rule = definitions.get(this.module.merge);
   }
@@ -67,11 +67,11 @@ export class Script {
       throw error;
     }
     const left = native.finish();
-    if (left) this.asynchronous.add(name);
+    if (left) this.asynchronous ??= name;
     if (left === LEFT_JOBS) {
       throw new UnfitValue(`\`${name}\` in ${this.file} returned before its asynchronous work was done; remove \`async\`, \`await\` and promises`);
     }
-    if (left && name === "validate") throw new UnfitValue(`${asyncHelper(name)} (${this.file})`);
+    if (left) throw new UnfitValue(`${asyncHelper(name)} (${this.file})`);
     return result;
   }
 

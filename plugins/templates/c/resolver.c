@@ -24,8 +24,8 @@ static const rejoin_description *describe(void) {
         .name = REJOIN_TEXT("line-union"),
         .version = REJOIN_TEXT("0.1.0"),
         .laws = REJOIN_COMMUTATIVE | REJOIN_ASSOCIATIVE | REJOIN_IDEMPOTENT,
-        .samples = {SAMPLES, 2},
-        .extras = {EXTRAS, 1}};
+        .samples = {SAMPLES, sizeof SAMPLES / sizeof *SAMPLES},
+        .extras = {EXTRAS, sizeof EXTRAS / sizeof *EXTRAS}};
     return &DESCRIPTION;
 }
 

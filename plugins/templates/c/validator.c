@@ -60,6 +60,8 @@ static const rejoin_description *describe(void) {
     /* The level. Without it, a node shows no caller, no previous value and no deletes. */
     static const rejoin_pair EXTRAS[] = {{REJOIN_TEXT("validates"), REJOIN_TEXT("stored")}};
     static const rejoin_description DESCRIPTION = {
-        .name = REJOIN_TEXT("owner-only"), .version = REJOIN_TEXT("0.1.0"), .extras = {EXTRAS, 1}};
+        .name = REJOIN_TEXT("owner-only"),
+        .version = REJOIN_TEXT("0.1.0"),
+        .extras = {EXTRAS, sizeof EXTRAS / sizeof *EXTRAS}};
     return &DESCRIPTION;
 }

@@ -1,11 +1,12 @@
 //! The types `max` and `min`: the greatest or the least of all values offered.
 //!
-//! Numbers compare exactly, strings by code point, and every number is less than every string.
+//! Numbers compare exactly, timestamps by time, other strings by code point, and every number is less than every string.
 //!
 //! Invariant: the state is one offered value, in its canonical text.
 
 use crate::codec::{Decoder, Encoder, Format};
 use crate::{DataType, Delta, Refusal, Writer, operation};
+use jiff::Timestamp;
 use mergeable::json::Json;
 
 pub type Max = Extreme<true>;
@@ -23,11 +24,12 @@ impl<const IS_MAX: bool> DataType for Extreme<IS_MAX> {
         r#"{"offer":-2.5}"#,
         r#"{"offer":1e30}"#,
         r#"{"offer":"2026-01-31"}"#,
-        r#"{"offer":"2026-02-01"}"#,
+        r#"{"offer":"2026-02-01T12:00:00+05:00"}"#,
+        r#"{"offer":"2026-02-01T10:00:00Z"}"#,
     ];
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let is_greater = Self::decode(one)? > Self::decode(other)?;
+        let is_greater = rank(Self::decode(one)?) > rank(Self::decode(other)?);
         Ok(if is_greater == IS_MAX { one } else { other }.to_vec())
     }
 
@@ -61,4 +63,17 @@ impl<const IS_MAX: bool> Extreme<IS_MAX> {
             _ => Err(Refusal::InvalidState),
         }
     }
+}
+
+/// A timestamp takes the place of its time in UTC, written with all digits. The value itself breaks ties.
+fn rank(value: Json<'_>) -> (Json<'_>, Json<'_>) {
+    let time = match &value {
+        Json::String(text) => text.parse::<Timestamp>().ok(),
+        _ => None,
+    };
+    let place = time.map_or_else(
+        || value.clone(),
+        |time| Json::String(format!("{time:.9}").into()),
+    );
+    (place, value)
 }

@@ -289,6 +289,22 @@ fn emptied_object_stays_only_if_it_was_set() {
 }
 
 #[test]
+fn max_and_min_order_timestamps_by_time() {
+    for [earlier, later] in [
+        ["2026-01-01T10:00:00Z", "2026-01-01T10:00:00.500Z"],
+        ["2026-01-01T12:00:00+05:00", "2026-01-01T10:00:00Z"],
+        ["2026-01-01T09:00:00Z", "2026-01-01 10:00:00+00"],
+        ["2026-01-02T01:00:00+05:00", "2026-01-02"],
+    ] {
+        let [one, other] = [earlier, later].map(|time| format!(r#"{{"offer":"{time}"}}"#));
+        for offers in [[one.as_str(), &other], [&other, &one]] {
+            assert_eq!(shown::<Max>(&offers), format!(r#""{later}""#));
+            assert_eq!(shown::<Min>(&offers), format!(r#""{earlier}""#));
+        }
+    }
+}
+
+#[test]
 fn max_and_min_compare_exactly() {
     let offers = [
         r#"{"offer":9007199254740992}"#,

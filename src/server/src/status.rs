@@ -294,7 +294,7 @@ pub fn unlawful(finding: &str) -> Status {
 /// For a resolver that breaks a law which it claims.
 pub fn disproved(counterexample: &str) -> Status {
     let error = format!(
-        "this resolver was not bound, because gets would show wrong merges. Law check: {counterexample}. Correct it, or use it in a bucket with `--edits`; to bind it anyway, pass `--allow-unlawful`, write `allow-unlawful = true` in a deploy file, or set `allow_unlawful` in the request to `Buckets.Create`, `Buckets.Update` or `Plugins.Activate`"
+        "this resolver was not bound, because gets would show wrong merges. Law check: {counterexample}. Correct it, or use it in a bucket with `--edits`; to bind it anyway, pass `--allow-unlawful`, write `allow-unlawful = true` in a deploy file, or set `allow_unlawful` in the gRPC request or the HTTP query"
     );
     new(
         Code::FailedPrecondition,

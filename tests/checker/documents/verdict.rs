@@ -15,7 +15,7 @@ pub enum Anomaly {
     StrayWrite,
     WronglyRefused,
     WronglyAccepted,
-    /// A value that nobody has replaced is nowhere, and its writer was not warned.
+    /// A value that nobody has replaced is nowhere.
     SilentLoss,
     /// A get shows what the validator has not accepted.
     Unjudged,

@@ -1,6 +1,6 @@
 //! One client: its copy of the list, and what it does next. `C` is a context.
 //!
-//! Invariant: it relies on its context to cover its own save, unless the reply to that save has warned of another value.
+//! Invariant: it relies on its context to cover its own save, unless the reply to that save reports another value.
 
 use super::history::{Fate, Lifetime, List, Numbers, Save};
 use rand::seq::IndexedRandom as _;

@@ -232,13 +232,13 @@ impl Display for DevView {
         )?;
         writeln!(
             f,
-            "  {rejoin} put groceries anna '{{\"items\":{{\"milk\":1}}}}'"
+            "  {rejoin} apply groceries anna '{{\"to\":{{\"items\":{{\"milk\":1}}}}}}'"
         )?;
         writeln!(
             f,
-            "  {rejoin} put groceries anna '{{\"items\":{{\"bread\":2}}}}'"
+            "  {rejoin} apply groceries anna '{{\"to\":{{\"items\":{{\"bread\":2}}}}}}'"
         )?;
-        writeln!(f, "  {rejoin} get groceries anna --siblings")?;
+        writeln!(f, "  {rejoin} get groceries anna")?;
         writeln!(f, "  {rejoin} cluster status")?;
         writeln!(
             f,

@@ -4,6 +4,18 @@ use rejoin_core::limits::{OBJECT_BYTES_MAX, VALUE_BYTES_MAX};
 use std::fmt::{self, Display, Formatter};
 use std::io;
 
+/// What programs write for a missing id. `NA` is too often a real one.
+pub const MISSING_IDS: [&str; 8] = [
+    "NULL",
+    "null",
+    "None",
+    "\\N",
+    "N/A",
+    "NaN",
+    "undefined",
+    "[object Object]",
+];
+
 /// Room for the largest key with all its siblings, even if every byte is escaped.
 pub const KEY_RECORD_BYTES_MAX: usize = 3 * OBJECT_BYTES_MAX;
 /// Room for one value, even if every byte is escaped and other fields surround it.

@@ -8,7 +8,9 @@ use super::cells::{RowEnd, SplitCell, SplitRow, filled_lines, first_line, trimme
 use super::fields::is_json_number;
 use super::header::{ColumnNames, TableHeader, is_comment, is_label, named_delimiter};
 use super::options::InputOptions;
-use super::record::{InputRecord, Place, RecordOrigin, Unit, is_padding, not_utf8, too_long};
+use super::record::{
+    InputRecord, MISSING_IDS, Place, RecordOrigin, Unit, is_padding, not_utf8, too_long,
+};
 use super::source::{BYTE_ORDER_MARK, unreadable};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -383,7 +385,10 @@ impl RowJudge {
     fn doubt(&self, row: &SplitRow<'_>, line: &str) -> Result<(), String> {
         let first = row.words().next().unwrap_or_default().to_lowercase();
         // A key that is missing has an error of its own.
-        let is_name = |key: usize| !matches!(row.cells[key].trimmed().as_str(), "" | r"\N");
+        let is_name = |key: usize| {
+            let id = row.cells[key].trimmed();
+            !id.is_empty() && !MISSING_IDS.contains(&id.as_str())
+        };
         let is_wordy = self
             .key_column()
             .is_some_and(|key| self.lacks_number(row, key) && is_name(key))

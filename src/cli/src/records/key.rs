@@ -10,7 +10,7 @@ use super::number::{
 use super::time_form::TimeForm;
 use crate::lines::fields::{JsonFields, Scalar, is_json_number};
 use crate::lines::options::MEMBER_NAME;
-use crate::lines::record::{RecordOrigin, is_padding};
+use crate::lines::record::{MISSING_IDS, RecordOrigin, is_padding};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::collections::HashMap;
@@ -20,8 +20,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 const REMEMBERED_IDS_MAX: usize = 100_000;
 /// Above it, a double no longer holds every integer.
 const EXACT_DOUBLE_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
-/// What programs write for a missing id. `NA` and `null` are too often real ones.
-const MISSING_IDS: [&str; 6] = ["NULL", "\\N", "N/A", "NaN", "undefined", "[object Object]"];
 const AS_WRITTEN: &str = "keep it as written with --numbers text";
 
 #[derive(Default)]

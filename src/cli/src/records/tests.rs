@@ -219,6 +219,7 @@ fn each_part_of_joined_tables_is_read_by_its_own_header() {
         ("", "id,v\n1,av,id\nb,2", "!|2=b", "line end"),
         ("", "id,v\nID,Idaho\n7,id", "!|7=id", "looks like a header"),
         ("", "id,v\nid,Indonesian", "!", "looks like a header"),
+        ("", "id,v\n1,a\nNULL,b", "1=a|!", "missing value"),
         ("--headers first", "id,v\nid,Indonesian", "id=Indonesian", ""),
     ];
     check(None, ID_AND_V, &cases);
@@ -440,8 +441,7 @@ fn ids_become_the_keys_that_their_database_shows() {
 
 #[test]
 fn an_id_that_its_export_has_damaged_is_refused_unless_it_is_declared_text() {
-    let damaged =
-        "1.23457E+15 1,23457E+15 1.23457E15 1E+15 7.0 ObjectId(5f) NULL #N/A #REF! undefined";
+    let damaged = "1.23457E+15 1,23457E+15 1.23457E15 1E+15 7.0 ObjectId(5f) NULL null None #N/A #REF! undefined";
     for id in damaged.split(' ') {
         let file = format!("id;v\n{id};a\n1e3;b\nNA;3");
         let kept = format!("{id}=a|1e3=b|NA=3");

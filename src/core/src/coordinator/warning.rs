@@ -74,7 +74,7 @@ impl fmt::Display for Warning {
                 "the bucket's validator would refuse the value: {code}: {message}; fix it before \
                  the validator is enforced"
             ),
-Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so the key may have a value that this write has not seen, and does not remove"),
+            Self::Unconfirmed => f.write_str("no owner with the whole partition answered, so the key may have a value that this write has not seen"),
             Self::MixedOffer { is_string } => {
                 let [offer, key] = if *is_string { ["string", "number"] } else { ["number", "string"] };
                 write!(

@@ -101,8 +101,8 @@ async function exchange(path, body, contentType, { signal, timeoutMs, ...options
   try {
     const response = await post(path, body, headers, { ...options, signal: AbortSignal.any(signals) });
     const reply = await response.json();
-    // The reads that follow a change must not clear its warnings. An explanation shows its own.
-    const isQuiet = path.endsWith("Cluster/Explain") || (path.endsWith("Kv/Get") && !reply.warnings?.length);
+    // The reads that follow a change must not clear its warnings. An explanation shows its own, and the status is polled.
+    const isQuiet = /Cluster\/(Explain|Status)$/.test(path) || (path.endsWith("Kv/Get") && !reply.warnings?.length);
     if (reply.warnings && !isQuiet) session.onWarnings(reply.warnings);
     return reply;
   } catch (error) {

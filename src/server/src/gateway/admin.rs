@@ -67,16 +67,25 @@ pub async fn describe_bucket(
     Ok(respond("DescribeBucketResponse", asking.await?)?)
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct CreateQuery {
+    /// Bind a resolver although it breaks a law that it claims.
+    allow_unlawful: Option<bool>,
+}
+
 /// Create a bucket
 ///
 /// Fails with 409 if it exists; `/v1/rpc/Buckets/Update` changes a bucket.
-#[utoipa::path(put, path = "/v1/buckets/{bucket}", tag = "buckets",
+#[utoipa::path(put, path = "/v1/buckets/{bucket}", tag = "buckets", params(CreateQuery),
     request_body(content = ref("#/components/schemas/NewBucket"), content_type = "application/json"),
     responses((status = 201, description = "It was created", body = ref("#/components/schemas/CreateBucketResponse"))),
 )]
 pub async fn create_bucket(
     call: GrpcCall,
     Addressed { bucket, .. }: Addressed,
+    QueryString(query): QueryString<CreateQuery>,
     body: BodyReader,
 ) -> Result<Response, Problem> {
     let request = async move {
@@ -85,7 +94,7 @@ pub async fn create_bucket(
         Ok(proto::CreateBucketRequest {
             bucket,
             properties,
-            allow_unlawful: false,
+            allow_unlawful: query.allow_unlawful.unwrap_or_default(),
         })
     };
     let created = call.unary::<proto::CreateBucketResponse>("Buckets/Create", request);

@@ -358,5 +358,5 @@ impl BindingChecks<'_> {
 }
 
 fn expiry_warning(bucket: &Properties) -> Option<String> {
-    (bucket.ancestors > 0 && bucket.ttl_ms.is_some()).then(|| "a value that expires is never an ancestor, so with a time to live `--ancestors` does not keep merges from undoing removals; create a bucket with `--edits` instead".to_owned())
+    (bucket.ancestors > 0 && bucket.ttl_ms.is_some()).then(|| "a value that expires is never an ancestor, so with a time to live concurrent values stay siblings despite `--ancestors`; create a bucket with `--edits` instead".to_owned())
 }

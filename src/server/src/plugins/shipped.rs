@@ -58,13 +58,13 @@ macro_rules! shipped {
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
 pub static SHIPPED: [ShippedPlugin; 20] = [
-    shipped!("counter", Some("counter"), Some((8_301, 13_000, 220_000))),
+    shipped!("counter", Some("counter"), Some((7_957, 13_000, 285_000))),
     shipped!("set", Some("set"), Some((7_028, 24_000, 199_000))),
     shipped!("map", Some("map"), Some((6_363, 31_000, 349_000))),
     shipped!("lww-map", Some("lww-map"), Some((6_732, 31_000, 237_000))),
     shipped!("cart", Some("cart"), Some((7_508, 20_000, 188_000))),
-    shipped!("max-type", Some("max"), Some((10_306, 12_000, 66_000))),
-    shipped!("min", Some("min"), Some((10_542, 11_000, 79_000))),
+    shipped!("max-type", Some("max"), Some((8_582, 16_000, 97_000))),
+    shipped!("min", Some("min"), Some((8_245, 14_000, 98_000))),
     shipped!("yjs", Some("yjs"), Some((57, 96_999, 598_577))),
     shipped!("automerge", Some("automerge"), Some((35, 823_792, 8_062_542))),
     shipped!("loro", Some("loro"), Some((55, 572_340, 3_629_250))),

@@ -107,6 +107,11 @@ fn known_fault(active: ShippedBuild, properties: &Properties) -> Option<String> 
         "json-merge" if version.starts_with("1.0.") || version.starts_with("1.1.") => {
             "lets any string beat any number under `max`, and the reverse under `min`"
         }
+        "max-type" | "min"
+            if matches!(version, "1.0.0" | "1.0.1" | "1.1.0" | "1.2.0" | "1.3.0") =>
+        {
+            "orders timestamps as text, so an earlier one can beat a later one"
+        }
         _ if properties.validator.is_some() && ShippedPlugin::hides_state(active.digest) => {
             "hides a part of its state from the validator"
         }

@@ -1,7 +1,9 @@
 //! Keeps numbers and strings from meeting under one key of the types `max` and `min`, where one kind would always beat the other.
 
+use super::validation::check_outcome;
 use crate::bucket::Properties;
-use crate::reconcile::update::TypeRefusal;
+use crate::coordinator::request::{PutError, PutRequest};
+use crate::reconcile::update::{TypeRefusal, UpdateEffect, UpdateOutcome};
 
 pub fn takes_offers(properties: &Properties) -> bool {
     let data_type = properties.data_type.as_ref();
@@ -9,8 +11,23 @@ pub fn takes_offers(properties: &Properties) -> bool {
         && data_type.is_some_and(|data_type| ["max", "min"].contains(&data_type.name.as_str()))
 }
 
+pub fn check_offer(request: &PutRequest, effect: &UpdateEffect) -> Result<(), PutError> {
+    let UpdateEffect::Shown {
+        earlier: Some(earlier),
+        ..
+    } = effect
+    else {
+        return Ok(());
+    };
+    let offer = request.version.bytes();
+    match offer.and_then(|offer| mixed_offer(offer, earlier)) {
+        Some(refusal) => check_outcome(Some(UpdateOutcome::Refused(refusal))),
+        None => Ok(()),
+    }
+}
+
 /// For an operation that the type has accepted, and the view before it.
-pub fn mixed_offer(operation: &[u8], earlier: &[u8]) -> Option<TypeRefusal> {
+fn mixed_offer(operation: &[u8], earlier: &[u8]) -> Option<TypeRefusal> {
     let is_string = ends_in_string(operation.trim_ascii_end().strip_suffix(b"}")?)?;
     let [offer, key] = if is_string {
         ["string", "number"]

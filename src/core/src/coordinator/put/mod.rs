@@ -309,7 +309,7 @@ impl PutCoordinator {
         match &mut self.work {
             Work::Value(value) => value.on_replicas(found, !self.is_unconfirmed),
             Work::Save(save) => save.on_replicas(self.heard),
-            Work::Operations(batch) => batch.on_replicas(),
+            Work::Operations(batch) => batch.on_replicas(!self.is_unconfirmed),
             Work::Unmerge(unmerge) => unmerge.on_replicas(),
         }
     }

@@ -6,7 +6,7 @@
 
 use super::answers::{FirstAnswer, OwnAnswer};
 use super::attempt::ApplyAttempt;
-use super::mixed_kinds::{mixed_offer, takes_offers};
+use super::mixed_kinds::{check_offer, takes_offers};
 use super::receipts::RecentReceipts;
 use super::replication::Acknowledgements;
 use super::review::Review;
@@ -19,7 +19,7 @@ use crate::causality::trail::RequestTag;
 use crate::causality::version::Content;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time};
 use crate::coordinator::request::{
-    PutError, PutReply, PutRequest, Rejection, Resolved, Ttl, WriteKind,
+    GetError, PutError, PutReply, PutRequest, Rejection, Resolved, Ttl, WriteKind,
 };
 use crate::coordinator::warning::Warning;
 use crate::limits::resolving::{UPDATE_BATCH_BYTES, UPDATES_PER_CALL_MAX};
@@ -45,6 +45,8 @@ pub struct OperationBatch {
     failures: Vec<(ClientWrite, PutError)>,
     /// Since the last member joined.
     has_read_replicas: bool,
+    /// A whole replica has answered that read.
+    knows_key: bool,
     /// When a guest was asked, and until when it is waited for.
     wait: (Millis, Millis),
     phase: Phase,
@@ -114,6 +116,7 @@ impl OperationBatch {
             overflow: Vec::new(),
             failures: Vec::new(),
             has_read_replicas: false,
+            knows_key: false,
             wait: (Millis(0), Millis(0)),
             phase: Phase::ReadingLocal,
         }
@@ -202,6 +205,7 @@ impl OperationBatch {
             members: std::mem::take(&mut self.overflow),
             phase: Phase::InLine,
             has_read_replicas: self.has_read_replicas,
+            knows_key: self.knows_key,
             ..empty
         })
     }
@@ -353,7 +357,8 @@ impl OperationBatch {
         }
     }
 
-    pub fn on_replicas(&mut self) -> PutStep {
+    pub fn on_replicas(&mut self, knows_key: bool) -> PutStep {
+        self.knows_key = knows_key;
         self.phase = Phase::ReadingLocal;
         PutStep::ReadLocal
     }
@@ -496,8 +501,8 @@ impl OperationBatch {
         applied: Applied,
         now: Millis,
     ) -> PutStep {
-        if takes_offers(&self.properties) && self.members.len() == asked {
-            self.refuse_mixed_offer(&applied);
+        if self.members.len() == asked {
+            self.refuse_misapplied(&applied);
         }
         self.expire(now, PutError::too_late);
         if self.members.len() != asked {
@@ -510,27 +515,27 @@ impl OperationBatch {
         self.settle(attempt, applied)
     }
 
-    /// Only the first such offer is refused, because the later ones have met a state that holds it.
-    fn refuse_mixed_offer(&mut self, applied: &Applied) {
-        let mut effects = applied.outcomes.iter().map(|(_, effect)| effect);
+    /// Only the first such operation is refused, because the later ones have met a state that holds it.
+    fn refuse_misapplied(&mut self, applied: &Applied) {
+        let knows_key = self.knows_key;
+        let takes_offers = takes_offers(&self.properties);
+        let mut outcomes = applied.outcomes.iter();
         let mut is_found = false;
         self.fail_where(|member| {
             if is_found || member.replayed.is_some() {
                 return Ok(());
             }
-            let Some(UpdateEffect::Shown {
-                earlier: Some(earlier),
-                ..
-            }) = effects.next()
-            else {
-                return Ok(());
+            let verdict = match outcomes.next() {
+                None | Some((_, UpdateEffect::Repeated)) => Ok(()),
+                // A removal would miss what only the unreachable replicas hold (invariant 17).
+                Some((UpdateOutcome::Accepted { needs_latest: true }, _)) if !knows_key => {
+                    Err(GetError::NoWholeReplica.into())
+                }
+                Some((_, effect)) if takes_offers => check_offer(&member.write.request, effect),
+                Some(_) => Ok(()),
             };
-            let offer = member.write.request.version.bytes();
-            let refusal = offer.and_then(|offer| mixed_offer(offer, earlier));
-            is_found = refusal.is_some();
-            refusal.map_or(Ok(()), |refusal| {
-                check_outcome(Some(UpdateOutcome::Refused(refusal)))
-            })
+            is_found = verdict.is_err();
+            verdict
         });
     }
 
