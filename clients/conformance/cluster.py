@@ -173,6 +173,9 @@ class Cluster:
     def create_bucket(self, bucket: str, *options: str) -> None:
         self._run("--server", self._url(self.nodes["n1"].port), "bucket", "create", bucket, *options)
 
+    def push_plugin(self, file: Path) -> None:
+        self._run("--server", self._url(self.nodes["n1"].port), "plugin", "push", str(file))
+
     def count_keys(self, bucket: str) -> int:
         node = next(node for node in self.nodes.values() if node.process is not None)
         return len(self._run("--server", self._url(node.port), "keys", bucket).splitlines())

@@ -896,14 +896,14 @@ async fn an_update_that_is_always_overtaken_ends_and_loses_neither_write() {
         Ok::<_, Error>("mine")
     };
     let hurried = UpdateOptions::default().deadline(Duration::ZERO);
-    let strict = notes
-        .update_with("k", hurried.strict(), &mut overtaken)
-        .await;
+    let strict = notes.update_with("k", hurried, &mut overtaken).await;
     assert!(
         matches!(&strict, Err(Error::Refused { reason, .. }) if reason == "CONDITION_FAILED"),
         "{strict:?}"
     );
-    let updated = notes.update_with("k", hurried, &mut overtaken).await;
+    let updated = notes
+        .update_with("k", hurried.lenient(), &mut overtaken)
+        .await;
     assert!(updated.expect("it is stored").is_unconditional);
     assert_eq!(rounds, 1 + 33);
     let read = notes.get("k").await.expect("an answer");

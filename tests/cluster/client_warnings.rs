@@ -26,7 +26,11 @@ async fn warnings_of_updates_and_of_existing_buckets_are_logged() {
         assert!(logged().contains("warns above 100"), "{}", logged());
 
         let client = connect(&harness).await;
-        for (resolver, ancestors, warnings) in [("shopping-cart", 2, 0), ("max", 3, 1)] {
+        for (resolver, ancestors, warnings) in [
+            ("shopping-cart", 2, 0),
+            ("shopping-cart", 3, 1),
+            ("max", 3, 1),
+        ] {
             let asked = proto::Properties {
                 n: Some(1),
                 resolver: Some(bound(resolver)),
@@ -34,10 +38,13 @@ async fn warnings_of_updates_and_of_existing_buckets_are_logged() {
                 edits: Some(false),
                 ..proto::Properties::default()
             };
-            client
-                .ensure_bucket("carts", asked)
-                .await
-                .expect("it exists");
+            let ensured = client.ensure_bucket("carts", asked).await;
+            let refusal = ensured.err().map(|error| error.to_string());
+            assert_eq!(
+                refusal.as_ref().map(|it| it.contains("BUCKET_DIFFERS")),
+                (resolver == "max").then_some(true),
+                "{refusal:?}"
+            );
             assert_eq!(
                 logged().matches("keeps its own").count(),
                 warnings,
@@ -45,11 +52,7 @@ async fn warnings_of_updates_and_of_existing_buckets_are_logged() {
                 logged()
             );
         }
-        assert!(
-            logged().contains("its own resolver, ancestors;"),
-            "{}",
-            logged()
-        );
+        assert!(logged().contains("its own ancestors;"), "{}", logged());
     }
     .with_subscriber(logger.finish())
     .await;

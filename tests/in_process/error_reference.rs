@@ -3,12 +3,12 @@
 //! `REJOIN_BLESS=1` rewrites them. The text around the tables is written in the page itself.
 
 use rejoin_security::caller::AccessRefusal;
-use rejoin_server::reason::Reason;
+use rejoin_server::reason::{Reason, retry_hint};
 use std::path::Path;
 use tonic::Code;
 
 const TABLE_HEAD: &str =
-    "| Reason | gRPC code | Outcome | Meaning | What to do |\n|---|---|---|---|---|\n";
+    "| Reason | gRPC code | Outcome | Retry | Meaning | What to do |\n|---|---|---|---|---|---|\n";
 
 /// `NotFound` as `NOT_FOUND`, in backticks.
 fn code_name(code: &Code) -> String {
@@ -26,11 +26,19 @@ fn row(reason: &Reason) -> String {
     let entry = reason.entry();
     let codes: Vec<String> = entry.codes.iter().map(code_name).collect();
     let outcomes: Vec<&str> = entry.outcomes.iter().map(|o| o.as_str()).collect();
+    let mut hints = Vec::from_iter(
+        entry
+            .codes
+            .iter()
+            .map(|code| retry_hint(Some(*reason), *code).as_str()),
+    );
+    hints.dedup();
     let row = format!(
-        "| `{}` | {} | {} | {} | {} |\n",
+        "| `{}` | {} | {} | {} | {} | {} |\n",
         reason.as_str(),
         codes.join(", "),
         outcomes.join(" or "),
+        hints.join(" or "),
         entry.meaning,
         entry.advice
     );
@@ -92,4 +100,26 @@ fn refusals_of_access_control_are_listed_reasons() {
     for name in AccessRefusal::REASONS {
         assert!(Reason::from_name(name).is_some(), "{name}");
     }
+}
+
+#[test]
+fn table_of_the_clients_has_the_hints_that_a_node_sends() {
+    let table = std::fs::read_to_string("clients/conformance/retries.jsonl").expect("the table");
+    let mut count = 0;
+    for line in table.lines() {
+        let row: serde_json::Value = serde_json::from_str(line).expect(line);
+        let reason = row["reason"].as_str().and_then(Reason::from_name);
+        let Some((reason, hint)) = reason.zip(row["retry"].as_str()) else {
+            continue;
+        };
+        let mut codes = reason.entry().codes.iter();
+        let code = codes.find(|code| row["code"] == code_name(code).trim_matches('`'));
+        assert_eq!(
+            retry_hint(Some(reason), *code.expect(line)).as_str(),
+            hint,
+            "{line}"
+        );
+        count += 1;
+    }
+    assert!(count > 20, "{count}");
 }

@@ -9,24 +9,12 @@ use crate::arguments::plugin::Versions;
 use crate::arguments::{BucketCommand, ClusterCommand, Command, PluginCommand, backup::Backup};
 use crate::connection::UnreachableNode;
 use crate::plugin_names::shorten_digests;
-use rejoin_client::retry::NO_SUCH_BUCKET;
+use rejoin_client::retry::{NO_SUCH_BUCKET, may_succeed};
 use rejoin_core::escape::one_line;
 use serde::Serialize;
 use std::fmt::Display;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
-
-/// The reasons of `RESOURCE_EXHAUSTED` that pass by themselves. The others name a limit that the request would exceed again.
-const TEMPORARY_SHORTAGES: &[&str] = &[
-    "CHANGES",
-    "DISK_FULL",
-    "OVERLOADED",
-    "TOO_MANY_BACKUPS",
-    "TOO_MANY_CLAIMS",
-    "TOO_MANY_WATCHERS",
-    "UNREAD_ANSWERS",
-    "UPLOADS",
-];
 
 /// The failures that a script can tell apart. The number is the exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -146,16 +134,11 @@ pub fn kind_of_status(status: &Status, effect: CommandEffect) -> FailureKind {
     if is_outcome_unknown && effect == CommandEffect::Writes {
         return FailureKind::UnknownOutcome;
     }
-    let Some(info) = info else {
-        return FailureKind::Unavailable;
-    };
     match status.code() {
+        _ if info.is_none() => FailureKind::Unavailable,
         Code::NotFound => FailureKind::NotFound,
-        Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => FailureKind::Unavailable,
-        Code::ResourceExhausted if TEMPORARY_SHORTAGES.contains(&&*info.reason) => {
-            FailureKind::Unavailable
-        }
         Code::Internal | Code::Unknown | Code::DataLoss => FailureKind::Other,
+        _ if may_succeed(status) => FailureKind::Unavailable,
         _ => FailureKind::Refused,
     }
 }

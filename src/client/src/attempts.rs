@@ -13,7 +13,8 @@ use crate::node_channel::{EarlierAttempts, NodeChannel};
 use crate::node_health::DoubtCause;
 use crate::placement::{RouteRequest, Target};
 use crate::retry::{
-    Judged, backoff, is_outcome_unknown, is_overloaded, is_wrong_cluster, lacks_quorum, needs_time,
+    Judged, backoff, is_outcome_unknown, is_overloaded, is_sent_elsewhere, is_wrong_cluster,
+    needs_time,
 };
 use crate::settlement::{Sequel, Settlement};
 use crate::write_token::{AttemptToken, TokenCarrier, TokenTerms};
@@ -475,7 +476,7 @@ impl<'a> Attempts<'a> {
         if judged.is_node_unwell {
             turn.line.doubt(DoubtCause::Failed);
             self.membership.suspect();
-        } else if lacks_quorum(status) {
+        } else if is_sent_elsewhere(status) {
             turn.line.doubt(DoubtCause::Failed);
         } else if is_overloaded(status) {
             turn.line.on_answer();

@@ -4,6 +4,7 @@
 
 use crate::attempts::NodeAttempt;
 use crate::calls::{read, timed};
+use crate::error::Error;
 use crate::lateness::TimedMethod;
 use crate::membership::{Membership, within};
 use rejoin_wire::bucket_update::{FIELDS, differs};
@@ -19,29 +20,59 @@ const LIMITS: [&str; 5] = [
     "fuel_per_second",
 ];
 
-/// Logs them. Stays silent if no node lists the plugins in time.
-pub(crate) async fn warn_of_differences(
+/// Fails if the bucket merges or validates in another way. Logs the other differences.
+pub(crate) async fn check_differences(
     membership: &Membership,
     bucket: &str,
     asked: &proto::Properties,
     found: &proto::Properties,
     end: Instant,
-) {
+) -> Result<(), Error> {
     let send = |NodeAttempt { line, left, .. }| {
         let request = timed(proto::ListPluginsRequest {}, left);
         async move { within(left, line.plugins().list(request)).await }
     };
-    let Ok(listed) = read(membership, (bucket, TimedMethod::Describe), None, end, send).await
-    else {
-        return;
+    let listed = read(membership, (bucket, TimedMethod::Describe), None, end, send).await?;
+    let names = differences(asked, found, &listed.plugins);
+    let is_vital = |name: &&str| match *name {
+        "resolver" => !is_version_of(&asked.resolver, &found.resolver, &listed.plugins),
+        "validator" => !is_version_of(&asked.validator, &found.validator, &listed.plugins),
+        "type" => asked.r#type.split('@').next() != Some(&found.r#type),
+        name => ["edits", "exact"].contains(&name),
     };
-    let names = differences(asked, found, &listed.plugins).join(", ");
+    let vital = Vec::from_iter(names.iter().map(String::as_str).filter(is_vital)).join(", ");
+    if !vital.is_empty() {
+        return Err(Error::Refused {
+            reason: "BUCKET_DIFFERS".to_owned(),
+            message: format!(
+                "the bucket {bucket} exists, but not with the {vital} that you asked for; to change a bucket, use `rejoin deploy`"
+            ),
+        });
+    }
     if !names.is_empty() {
+        let names = names.join(", ");
         tracing::warn!(
             bucket,
             "the bucket exists, and keeps its own {names}; to change a bucket, use `rejoin deploy`"
         );
     }
+    Ok(())
+}
+
+/// Whether the two bindings name the same plugin, in any version.
+fn is_version_of(
+    asked: &Option<proto::Binding>,
+    bound: &Option<proto::Binding>,
+    plugins: &[proto::PluginStatus],
+) -> bool {
+    let name_of = |binding: &proto::Binding| {
+        let mut known = plugins.iter().filter_map(|status| status.plugin.as_ref());
+        let by_digest = known
+            .find(|plugin| binding.plugin.len() >= 6 && plugin.digest.starts_with(&binding.plugin));
+        let reference = by_digest.map_or(&binding.plugin, |plugin| &plugin.name);
+        reference.split('@').next().map(str::to_owned)
+    };
+    asked.as_ref().map(name_of) == bound.as_ref().map(name_of)
 }
 
 /// Their names. `plugins` says which version a name means.

@@ -226,8 +226,9 @@ mod tests {
     async fn attempts(membership: &Membership, reason: &str, timeout: Duration) -> u32 {
         let count = Cell::new(0);
         let send = |_| {
-            let outcome = [("outcome".to_owned(), "not-stored".to_owned())];
-            let details = ErrorDetails::with_error_info(reason, "rejoin", outcome);
+            let facts = [("outcome", "not-stored"), ("retry", "later")]
+                .map(|(name, fact)| (name.to_owned(), fact.to_owned()));
+            let details = ErrorDetails::with_error_info(reason, "rejoin", facts);
             let status = Status::with_error_details(Code::ResourceExhausted, "why", details);
             count.update(|count| count + 1);
             std::future::ready(if count.get() == 1 {

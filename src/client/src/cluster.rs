@@ -4,7 +4,7 @@
 
 use crate::attempts::NodeAttempt;
 use crate::bucket::Bucket;
-use crate::bucket_differences::warn_of_differences;
+use crate::bucket_differences::check_differences;
 use crate::calls::{any_node, timed};
 use crate::descriptions::{Descriptions, describe};
 use crate::error::Error;
@@ -268,8 +268,8 @@ impl Client {
         Ok(())
     }
 
-    /// Like `create_bucket`, but succeeds if the bucket exists. It is not changed; if it has other properties or another rule, a
-    /// warning is logged with `tracing`.
+    /// Like `create_bucket`, but succeeds if the bucket exists. It is not changed. If it lacks the type, the edits or a plugin that
+    /// you ask for, this fails with `BUCKET_DIFFERS`. Other differences, such as a plugin's version, are logged with `tracing`.
     ///
     /// Any role in an existing bucket is enough; only an administrator may create one.
     pub async fn ensure_bucket(
@@ -291,10 +291,9 @@ impl Client {
             Ok(described) => {
                 let found = described.bucket.and_then(|bucket| bucket.properties);
                 let found = found.unwrap_or_default();
-                warn_of_differences(&self.fresh.membership, &name, &properties, &found, end).await;
-                Ok(())
+                check_differences(&self.fresh.membership, &name, &properties, &found, end).await
             }
-            Err(_) if exists => Ok(()),
+            Err(error) if exists => Err(error),
             Err(Error::Refused { reason: cause, .. }) if cause == "NO_SUCH_BUCKET" => {
                 Err(Error::Refused {
                     reason: reason.clone(),

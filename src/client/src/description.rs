@@ -4,7 +4,9 @@
 
 use rejoin_core::collection::Separator;
 use rejoin_core::names::Key;
+use rejoin_edits::Layout;
 use rejoin_wire::proto::v1 as proto;
+use std::sync::Arc;
 
 /// Some properties of a bucket. The default stands for a bucket that could not be described.
 #[derive(Debug, Clone, Default)]
@@ -14,6 +16,7 @@ pub(crate) struct Description {
     pub is_exact: bool,
     pub uses_write_tokens: bool,
     pub merges_edits: Option<bool>,
+    pub layout: Arc<Layout>,
     pub w: Option<u32>,
     pub quorum: proto::Quorum,
 }

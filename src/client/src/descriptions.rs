@@ -13,6 +13,7 @@ use crate::membership::{Membership, within};
 use crate::retry::NO_SUCH_BUCKET;
 use rejoin_core::collection::Separator;
 use rejoin_core::limits::CLIENT_BUCKETS_MAX;
+use rejoin_edits::Layout;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -53,6 +54,9 @@ impl Descriptions {
                     is_typed: !properties.r#type.is_empty(),
                     is_exact: properties.exact == Some(true),
                     merges_edits: Some(properties.edits == Some(true)),
+                    layout: Layout::parse(described.layout.as_bytes())
+                        .unwrap_or_default()
+                        .into(),
                     w: properties.w,
                     quorum: properties.quorum(),
                     separator: Separator::new(&properties.collection_separator).ok(),

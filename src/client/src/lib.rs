@@ -48,6 +48,7 @@ mod bucket_differences;
 mod calls;
 mod changes;
 pub mod cluster;
+mod codec;
 mod copy_counts;
 mod coverage;
 mod description;
@@ -62,6 +63,8 @@ mod node_channel;
 mod node_health;
 mod nodes;
 mod origin;
+mod pairing;
+mod patch;
 // For the command line, which sends its calls to one address. Not part of the interface.
 #[doc(hidden)]
 pub mod pipeline;
@@ -72,7 +75,6 @@ mod refresh;
 pub mod resolver;
 pub mod retry;
 mod retry_budget;
-mod round_trip;
 // For the command line. Not part of the interface.
 #[doc(hidden)]
 pub mod save;

@@ -7,6 +7,7 @@
 
 use crate::error::Error;
 use rejoin_core::limits::{CLIENT_BACKOFF_MS, CLIENT_BACKOFF_MS_MAX};
+use rejoin_wire::retry_hint::RetryHint;
 use std::error::Error as _;
 use std::time::Duration;
 use tonic::{Code, ConnectError, Status};
@@ -27,6 +28,7 @@ pub struct Judged {
 struct Words {
     reason: String,
     is_not_stored: bool,
+    retry: RetryHint,
     /// The metadata `write_token`, or empty.
     token: String,
 }
@@ -34,6 +36,13 @@ struct Words {
 impl Words {
     fn is_of_no_bucket(&self) -> bool {
         self.reason == NO_SUCH_BUCKET
+    }
+
+    /// The caller has asked to hear of an unreachable first primary, not to wait for it.
+    fn may_go_on(&self) -> bool {
+        let is_temporary =
+            self.retry != RetryHint::No && self.reason != "FIRST_PRIMARY_UNREACHABLE";
+        is_temporary || self.is_of_no_bucket()
     }
 
     /// Whether this attempt has stored nothing, whatever others with its token do.
@@ -69,9 +78,14 @@ pub(crate) fn is_token_unusable(status: &Status) -> bool {
     words(status).is_some_and(|words| words.reason == "TOKEN_UNUSABLE")
 }
 
-/// Whether the node has said that it is stopping, or reaches too few others. It will say the same to the next request.
-pub(crate) fn lacks_quorum(status: &Status) -> bool {
-    words(status).is_some_and(|words| QUORUM_REASONS.contains(&words.reason.as_str()))
+/// Whether the node has said that it cannot serve the request. It will say the same to the next one.
+pub(crate) fn is_sent_elsewhere(status: &Status) -> bool {
+    words(status).is_some_and(|words| words.retry == RetryHint::Elsewhere)
+}
+
+/// Whether the node has said that the same request can succeed, later or at another node.
+pub fn may_succeed(status: &Status) -> bool {
+    words(status).is_some_and(|words| words.retry != RetryHint::No)
 }
 
 /// Whether the other nodes are likely to say the same, until some time has passed.
@@ -86,7 +100,17 @@ fn words(status: &Status) -> Option<Words> {
         return None;
     }
     let outcome = info.metadata.get("outcome");
+    let hint = info.metadata.get(RetryHint::METADATA);
+    // A node of 0.5.0 sends no hint.
+    let by_code = match status.code() {
+        Code::Unavailable | Code::Internal => RetryHint::Elsewhere,
+        code if code == Code::DeadlineExceeded || info.reason == "OVERLOADED" => RetryHint::Later,
+        _ => RetryHint::No,
+    };
     Some(Words {
+        retry: hint
+            .and_then(|hint| RetryHint::parse(hint))
+            .unwrap_or(by_code),
         reason: info.reason.clone(),
         is_not_stored: outcome.is_some_and(|outcome| outcome == "not-stored"),
         token: info
@@ -136,23 +160,6 @@ fn is_turned_back(error: &h2::Error) -> bool {
 /// The error reason for an unknown bucket. Other nodes may know it, if this node has just started or the bucket is new.
 pub const NO_SUCH_BUCKET: &str = "NO_SUCH_BUCKET";
 
-/// The reasons that are about one node's state, not about the request.
-const TRANSIENT_REASONS: [&str; 5] = [
-    "OVERLOADED",
-    "DISK_FULL",
-    "UNREAD_ANSWERS",
-    "UPLOADS",
-    "STAGING",
-];
-
-const QUORUM_REASONS: [&str; 5] = [
-    "NOT_STORED",
-    "TOO_FEW_REPLICAS",
-    "TOO_FEW_PRIMARIES",
-    "STOPPING",
-    "OUTCOME_UNKNOWN",
-];
-
 /// [`judge_get`], in the form of the other judges.
 pub(crate) fn judge_read(_node: &str, status: &Status) -> Judged {
     judge_get(status)
@@ -161,8 +168,7 @@ pub(crate) fn judge_read(_node: &str, status: &Status) -> Judged {
 /// A get changes nothing, so it is retried unless the request is at fault.
 pub fn judge_get(status: &Status) -> Judged {
     let words = words(status);
-    let is_unknown_there = words.as_ref().is_some_and(Words::is_of_no_bucket);
-    let is_refused = matches!(
+    let blames_request = matches!(
         status.code(),
         Code::InvalidArgument
             | Code::NotFound
@@ -171,6 +177,10 @@ pub fn judge_get(status: &Status) -> Judged {
             | Code::Unauthenticated
             | Code::Unimplemented
     );
+    let is_refused = words
+        .as_ref()
+        .map_or(blames_request, |words| words.retry == RetryHint::No);
+    let may_go_on = words.as_ref().map_or(!is_refused, Words::may_go_on);
     let is_node_unwell = (words.is_none() && !is_refused) || is_wrong_cluster(status);
     let message = status.message().to_owned();
     let error = match is_refused {
@@ -182,7 +192,7 @@ pub fn judge_get(status: &Status) -> Judged {
     };
     Judged {
         error,
-        may_go_on: !is_refused || is_unknown_there,
+        may_go_on,
         is_node_unwell,
     }
 }
@@ -221,19 +231,15 @@ fn judge_write(node: &str, status: &Status, stored_nothing: fn(&Words) -> bool) 
             is_node_unwell: crate::retry::words(status).is_none(),
         };
     };
-    let is_unknown_there = words.is_of_no_bucket();
+    let may_go_on = words.may_go_on();
     let reason = words.reason;
-    let may_go_on = matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
-        || TRANSIENT_REASONS.contains(&reason.as_str());
-    // The caller has asked to hear of it, not to wait for that node.
-    let is_final = reason == "FIRST_PRIMARY_UNREACHABLE";
-    let error = match may_go_on {
-        true => Error::NotStored { reason, message },
-        false => Error::Refused { reason, message },
+    let error = match words.retry {
+        RetryHint::No => Error::Refused { reason, message },
+        RetryHint::Elsewhere | RetryHint::Later => Error::NotStored { reason, message },
     };
     Judged {
         error,
-        may_go_on: (may_go_on && !is_final) || is_unknown_there,
+        may_go_on,
         is_node_unwell: is_wrong_cluster(status),
     }
 }
@@ -287,17 +293,6 @@ mod tests {
                 assert!(judged.error.may_be_stored(), "{status:?}");
                 assert!(!judged.error.is_retry_safe(), "{status:?}");
             }
-        }
-        for (code, reason) in [
-            (Code::Unavailable, "NOT_STORED"),
-            (Code::DeadlineExceeded, "DEADLINE"),
-            (Code::ResourceExhausted, "OVERLOADED"),
-            (Code::ResourceExhausted, "DISK_FULL"),
-            (Code::ResourceExhausted, "UNREAD_ANSWERS"),
-            (Code::FailedPrecondition, "STAGING"),
-        ] {
-            let judged = judge_put("n1", &status(code, reason, Some("not-stored")));
-            assert!(judged.may_go_on && judged.error.is_retry_safe(), "{reason}");
         }
     }
 
@@ -368,29 +363,34 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_at_fault_is_not_sent_again() {
-        for (code, reason) in [
-            (Code::InvalidArgument, "BAD_CONTEXT"),
-            (Code::NotFound, "NO_SUCH_PLUGIN"),
-            (Code::FailedPrecondition, "REFUSED_BY_VALIDATOR"),
-            (Code::ResourceExhausted, "OBJECT_TOO_LARGE"),
-        ] {
-            let judged = judge_put("n1", &status(code, reason, Some("not-stored")));
-            assert!(matches!(judged.error, Error::Refused { .. }), "{reason}");
-            assert!(!judged.may_go_on && !judged.is_node_unwell, "{reason}");
-        }
-        assert!(!judge_get(&status(Code::NotFound, "NO_SUCH_PLUGIN", None)).may_go_on);
-    }
-
-    #[test]
-    fn a_bucket_that_one_node_does_not_know_is_looked_for_at_the_next() {
-        let status = status(Code::NotFound, NO_SUCH_BUCKET, Some("not-stored"));
-        for judged in [judge_get(&status), judge_put("n1", &status)] {
-            assert!(judged.may_go_on && !judged.is_node_unwell);
-            assert!(
-                matches!(judged.error, Error::Refused { .. }),
-                "if no other knows it"
-            );
+    fn decisions_are_those_of_the_table_that_all_clients_share() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../clients/conformance/retries.jsonl"
+        );
+        for line in std::fs::read_to_string(path).unwrap().lines() {
+            let row: serde_json::Value = serde_json::from_str(line).unwrap();
+            let text = |name: &str| Some(row[name].as_str()?.to_owned());
+            let name = text("code").unwrap().replace('_', "");
+            let code = (0..17)
+                .map(Code::from)
+                .find(|code| format!("{code:?}").eq_ignore_ascii_case(&name));
+            let facts = ["outcome", "retry"]
+                .into_iter()
+                .filter_map(|name| Some((name.to_owned(), text(name)?)));
+            let facts: std::collections::HashMap<_, _> = facts.collect();
+            let details = ErrorDetails::with_error_info(text("reason").unwrap(), "rejoin", facts);
+            let status = Status::with_error_details(code.unwrap(), "why", details);
+            let decision = |judged: Judged| match (judged.error, judged.may_go_on) {
+                (Error::UnknownOutcome { .. }, false) => "unknown-outcome",
+                (Error::Refused { .. }, false) => "refused",
+                (Error::Refused { .. }, true) => "next-then-refused",
+                (_, false) => "unavailable",
+                (_, true) => "next",
+            };
+            assert_eq!(row["read"], decision(judge_get(&status)), "{line}");
+            assert_eq!(row["write"], decision(judge_put("n1", &status)), "{line}");
+            assert_eq!(row["doubts_node"], is_sent_elsewhere(&status), "{line}");
         }
     }
 

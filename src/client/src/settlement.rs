@@ -93,12 +93,20 @@ impl Settlement {
 #[cfg(test)]
 pub fn node_error(code: tonic::Code, reason: &str, outcome: &str, token: &str) -> Status {
     use tonic_types::{ErrorDetails, StatusExt as _};
-    let metadata: std::collections::HashMap<String, String> =
-        [("outcome", outcome), ("write_token", token)]
-            .into_iter()
-            .filter(|(_, value)| !value.is_empty())
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect();
+    let retry = if code == tonic::Code::ResourceExhausted {
+        "later"
+    } else {
+        ""
+    };
+    let metadata: std::collections::HashMap<String, String> = [
+        ("outcome", outcome),
+        ("write_token", token),
+        ("retry", retry),
+    ]
+    .into_iter()
+    .filter(|(_, value)| !value.is_empty())
+    .map(|(name, value)| (name.to_owned(), value.to_owned()))
+    .collect();
     let details = ErrorDetails::with_error_info(reason, "rejoin", metadata);
     Status::with_error_details(code, "why", details)
 }

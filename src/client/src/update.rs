@@ -1,6 +1,6 @@
 //! Read-modify-write: a get, the caller's function, and a put on the condition that nothing came between.
 //!
-//! Invariant: contention alone fails an update only if its caller has asked for that, or the validator allows no siblings.
+//! Invariant: an update puts without its condition only if its caller has asked for that.
 
 use crate::bucket::{Bucket, Put};
 use crate::error::Error;
@@ -27,7 +27,7 @@ const CONFLICTS: [&str; 2] = ["CONDITION_FAILED", "WRITE_CONFLICT"];
 #[must_use]
 pub struct UpdateOptions {
     deadline: Option<Duration>,
-    is_strict: bool,
+    is_lenient: bool,
     write: WriteFields,
 }
 
@@ -51,9 +51,15 @@ impl UpdateOptions {
         self
     }
 
-    /// Fails with `CONDITION_FAILED` at the deadline, instead of putting without a condition.
+    /// Fails with `CONDITION_FAILED` if other writes keep coming between until the deadline. This is the default.
     pub fn strict(mut self) -> Self {
-        self.is_strict = true;
+        self.is_lenient = false;
+        self
+    }
+
+    /// After the deadline and at least 32 conflicts, puts without a condition instead of failing. That may leave a sibling.
+    pub fn lenient(mut self) -> Self {
+        self.is_lenient = true;
         self
     }
 }
@@ -62,8 +68,7 @@ impl Bucket {
     /// Gets the key, and puts what `change` makes of its values: none, one, or siblings that `change` has to merge.
     ///
     /// If another write comes between, the update starts again, so `change` may be called several times; its error ends the
-    /// update. After the deadline and at least 32 conflicts it puts without a condition, and logs a warning.
-    /// [`update_with`](Self::update_with) reports that in its result, and can fail instead.
+    /// update. If that goes on until the deadline, it fails with `CONDITION_FAILED`, and has stored nothing.
     ///
     /// The new value keeps the content type and metadata of the first value read, and expires when the last of the values read
     /// would have. A bucket that has a type is refused with `BUCKET_IS_TYPED`: use [`apply`](Self::apply).
@@ -90,9 +95,6 @@ impl Bucket {
         let updated = self
             .update_with(key, UpdateOptions::default(), change)
             .await?;
-        if updated.is_unconditional {
-            tracing::warn!(bucket = %self.name, "an update kept conflicting until its deadline, so it was written unconditionally");
-        }
         Ok(updated.written)
     }
 
@@ -107,7 +109,7 @@ impl Bucket {
         let deadline = options.deadline.unwrap_or(self.deadline);
         let mut conflicts: u32 = 0;
         loop {
-            let is_unconditional = !options.is_strict
+            let is_unconditional = options.is_lenient
                 && conflicts >= CONDITIONAL_PUTS_MIN
                 && start.elapsed() >= deadline;
             let condition = if is_unconditional {
@@ -130,7 +132,7 @@ impl Bucket {
             };
             let left = deadline.saturating_sub(start.elapsed());
             let is_conflict = matches!(&error, Error::Refused { reason, .. } if CONFLICTS.contains(&reason.as_str()));
-            if !is_conflict || is_unconditional || (options.is_strict && left.is_zero()) {
+            if !is_conflict || is_unconditional || (!options.is_lenient && left.is_zero()) {
                 return Err(error.into());
             }
             let longest = (PAUSE * (1 << conflicts.min(16))).min(PAUSE_MAX);

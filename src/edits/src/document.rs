@@ -3,6 +3,7 @@
 //! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
 
 use crate::cautions::{Caution, Cautions};
+use crate::defaults;
 use crate::deferral::{Deferral, carry_out};
 use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
 use crate::encoding::{self, Damaged, StoredDocument};
@@ -157,6 +158,12 @@ impl<'a> Document<'a> {
             .map_err(|path| DocumentError::Resplit { path })?;
         self.root.drop_spent_additions();
         Ok(saved)
+    }
+
+    /// Completes the save `dot`, which had no `from`, and whose writer has started from these defaults.
+    pub fn set_defaults_aside(&mut self, defaults: &Json, dot: SaveDot, layout: &Layout) {
+        defaults::set_aside(&mut self.root, defaults, dot, layout);
+        self.prune();
     }
 
     /// The context from which a writer can go on with the document that it has saved under `dot`, without seeing the merged one.

@@ -106,7 +106,8 @@ impl Layout {
         }
     }
 
-    pub(crate) fn child(&self, name: &str) -> &Self {
+    /// The layout of a field, or of the members of a collection.
+    pub fn child(&self, name: &str) -> &Self {
         match self {
             Self::Auto | Self::Latest => self,
             Self::Single | Self::Set => &Self::Single,

@@ -5,6 +5,7 @@
 
 mod cautions;
 mod conflicts;
+mod defaults;
 mod deferral;
 mod difference;
 mod document;

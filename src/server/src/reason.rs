@@ -5,6 +5,7 @@
 //!
 //! Invariant: the name of a released reason never changes.
 
+use rejoin_wire::retry_hint::RetryHint;
 use tonic::Code;
 
 /// What a failed request did to the stored data.
@@ -35,6 +36,8 @@ pub struct ReasonEntry {
     pub codes: &'static [Code],
     /// The outcomes that it is sent with.
     pub outcomes: &'static [Outcome],
+    /// None: it follows from the code.
+    pub retry: Option<RetryHint>,
     pub meaning: &'static str,
     /// What the caller should do.
     pub advice: &'static str,
@@ -42,7 +45,7 @@ pub struct ReasonEntry {
 
 macro_rules! reasons {
     ($($section:literal {
-        $($variant:ident = $name:literal, [$($code:ident),+], [$($outcome:ident),*], $meaning:literal, $advice:literal;)+
+        $($variant:ident = $name:literal, [$($code:ident),+], [$($outcome:ident),*], $($retry:ident,)? $meaning:literal, $advice:literal;)+
     })+) => {
         /// Why a request failed.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,12 +64,13 @@ macro_rules! reasons {
                 }
             }
 
-            pub const fn entry(self) -> ReasonEntry {
+            pub fn entry(self) -> ReasonEntry {
                 match self {
                     $($(Self::$variant => ReasonEntry {
                         section: $section,
                         codes: &[$(Code::$code),+],
                         outcomes: &[$(Outcome::$outcome),*],
+                        retry: None$(.or(Some(RetryHint::$retry)))?,
                         meaning: $meaning,
                         advice: $advice,
                     },)+)+
@@ -76,25 +80,25 @@ macro_rules! reasons {
     };
 }
 
-// Variant = "NAME", [gRPC codes], [outcomes], "Meaning.", "What to do.";
+// Variant = "NAME", [gRPC codes], [outcomes], the retry hint unless the code gives it, "Meaning.", "What to do.";
 reasons! {
     "Availability and load" {
-        OutcomeUnknown = "OUTCOME_UNKNOWN", [Unavailable, DeadlineExceeded], [Unknown], "The write began, but too few replicas acknowledged it in time.", "Get the key, and write again if your value is missing.";
-        NotStored = "NOT_STORED", [Unavailable], [NotStored], "The write could not begin, usually because too few replicas are reachable, or because its deadline passed while it waited at the node.", "Retry, or lower `w` or `pw`.";
-        TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
-        TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], "Fewer than PR primaries answered a read.", "Retry, or lower `pr`.";
+        OutcomeUnknown = "OUTCOME_UNKNOWN", [Unavailable, DeadlineExceeded], [Unknown], Elsewhere, "The write began, but too few replicas acknowledged it in time.", "Get the key, and write again if your value is missing.";
+        NotStored = "NOT_STORED", [Unavailable], [NotStored], Elsewhere, "The write could not begin, usually because too few replicas are reachable, or because its deadline passed while it waited at the node.", "Retry, or lower `w` or `pw`.";
+        TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], Elsewhere, "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
+        TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], Elsewhere, "Fewer than PR primaries answered a read.", "Retry, or lower `pr`.";
         NoWholeReplica = "NO_WHOLE_REPLICA", [Unavailable], [NotStored], "No owner with the whole partition answered, so keys may exist that cannot be seen.", "Start the nodes that are down, or wait for their refill. A get, scan or listing can set `allow_partial`.";
         FirstPrimaryUnreachable = "FIRST_PRIMARY_UNREACHABLE", [Unavailable], [NotStored], "The write requires the key's first primary, which is unreachable.", "Retry when it is back, or let another node coordinate.";
         Deadline = "DEADLINE", [DeadlineExceeded], [NotStored, Unknown], "The deadline passed.", "Allow more time. Retry according to the outcome.";
-        Overloaded = "OVERLOADED", [ResourceExhausted], [NotStored], "The node, the connection or the replicas have too many requests.", "Retry after a pause, or at another node.";
-        UnreadAnswers = "UNREAD_ANSWERS", [ResourceExhausted], [NotStored], "Too many responses are [waiting to be read](reference/security.md#resource-limits).", "Read the pending responses, then retry.";
-        DiskFull = "DISK_FULL", [ResourceExhausted], [NotStored], "The nodes that could take the write have no disk space.", "Free space, or add nodes.";
-        Stopping = "STOPPING", [Unavailable], [NotStored, Unknown], "The node is shutting down.", "Use another node.";
-        NoNews = "NO_NEWS", [Unavailable], [NotStored], "The node does not know the bucket, and has not heard from a member since it started.", "Retry, or use another node.";
+        Overloaded = "OVERLOADED", [ResourceExhausted], [NotStored], Later, "The node, the connection or the replicas have too many requests.", "Retry after a pause, or at another node.";
+        UnreadAnswers = "UNREAD_ANSWERS", [ResourceExhausted], [NotStored], Later, "Too many responses are [waiting to be read](reference/security.md#resource-limits).", "Read the pending responses, then retry.";
+        DiskFull = "DISK_FULL", [ResourceExhausted], [NotStored], Later, "The nodes that could take the write have no disk space.", "Free space, or add nodes.";
+        Stopping = "STOPPING", [Unavailable], [NotStored, Unknown], Elsewhere, "The node is shutting down.", "Use another node.";
+        NoNews = "NO_NEWS", [Unavailable], [NotStored], Elsewhere, "The node does not know the bucket, and has not heard from a member since it started.", "Retry, or use another node.";
         NoMetrics = "NO_METRICS", [Unavailable], [], "The node is stopping, or a shard did not report its metrics in time.", "Retry.";
         NoCluster = "NO_CLUSTER", [Unavailable, FailedPrecondition], [NotStored], "The node has not joined a cluster yet, or [its disk went backwards](operations.md#when-a-disk-goes-backwards).", "Use a member. Check the node's seeds and join token.";
-        WrongCluster = "WRONG_CLUSTER", [Unavailable], [NotStored], "The request is meant for [another cluster](reference/clients.md#the-right-cluster) than this node's.", "Check the addresses that the client was given, and each node's `advertise_client`.";
-        Departed = "DEPARTED", [FailedPrecondition], [NotStored], "The node has left the cluster.", "Use a member.";
+        WrongCluster = "WRONG_CLUSTER", [Unavailable], [NotStored], Elsewhere, "The request is meant for [another cluster](reference/clients.md#the-right-cluster) than this node's.", "Check the addresses that the client was given, and each node's `advertise_client`.";
+        Departed = "DEPARTED", [FailedPrecondition], [NotStored], Elsewhere, "The node has left the cluster.", "Use a member.";
         Storage = "STORAGE", [Internal], [Unknown], "The node could not read or write its disk.", "Use another node, and read this node's log.";
         Node = "NODE", [Internal], [NotStored, Unknown], "An internal failure of the node.", "Read its log, and report the bug.";
     }
@@ -132,9 +136,9 @@ reasons! {
         BadCursor = "BAD_CURSOR", [InvalidArgument], [NotStored], "The cursor of a change feed is damaged, or belongs to another bucket, slice or cluster.", "Pass the cursor of a page unchanged, or start again without one.";
         BadCollection = "BAD_COLLECTION", [InvalidArgument], [NotStored], "The bucket cannot have this collection, or the request also names a slice.", "Give the part of the keys before the bucket's separator.";
         BadSlice = "BAD_SLICE", [InvalidArgument], [NotStored], "The slice of a change feed does not exist, or its cursor would be too long.", "Count slices from 0, and use at most one for each partition.";
-        BatchIdle = "BATCH_IDLE", [Cancelled], [NotStored, Unknown], "A batch received no request for 30 s.", "Open a new batch.";
+        BatchIdle = "BATCH_IDLE", [Cancelled], [NotStored, Unknown], Later, "A batch received no request for 30 s.", "Open a new batch.";
         BadPosition = "BAD_POSITION", [InvalidArgument], [NotStored], "The position of a watch is malformed.", "Watch without one, and list the keys.";
-        TooManyWatchers = "TOO_MANY_WATCHERS", [ResourceExhausted], [NotStored], "The node has reached its limit of watchers, or of requests for changes.", "Close watches that you do not need, or raise `waiting_requests`.";
+        TooManyWatchers = "TOO_MANY_WATCHERS", [ResourceExhausted], [NotStored], Later, "The node has reached its limit of watchers, or of requests for changes.", "Close watches that you do not need, or raise `waiting_requests`.";
     }
     "Buckets" {
         NoSuchBucket = "NO_SUCH_BUCKET", [NotFound], [NotStored], "The bucket does not exist.", "`rejoin bucket create`.";
@@ -154,7 +158,7 @@ reasons! {
         UnknownCertificate = "UNKNOWN_CERTIFICATE", [Unauthenticated], [NotStored], "The certificate's name is not in the access file.", "Add the caller.";
         NotPermitted = "NOT_PERMITTED", [PermissionDenied], [NotStored], "The caller lacks a role. The metadata has `role` and `bucket`.", "Add the grant.";
         NoRule = "NO_RULE", [PermissionDenied], [NotStored], "The method has no access rule, so nobody may call it.", "Check the method's name.";
-        Audit = "AUDIT", [Unavailable], [NotStored], "The request must be audited, and the audit log cannot be written.", "Free space for the log, or use another node.";
+        Audit = "AUDIT", [Unavailable], [NotStored], Elsewhere, "The request must be audited, and the audit log cannot be written.", "Free space for the log, or use another node.";
     }
     "Transport" {
         MessageTooLarge = "MESSAGE_TOO_LARGE", [OutOfRange], [NotStored], "A request message exceeds 2 MiB (3 MiB in `Kv`), or an HTTP body its limit.", "Send less, or use smaller chunks.";
@@ -182,7 +186,7 @@ reasons! {
         Unresolved = "UNRESOLVED", [FailedPrecondition], [NotStored], "The chosen resolver also kept the siblings.", "Try another, or put a value yourself.";
         Claimed = "CLAIMED", [FailedPrecondition], [NotStored], "Another worker has claimed this conflict.", "Take another, or wait for the lease to end.";
         BadClaim = "BAD_CLAIM", [InvalidArgument], [NotStored], "The owner or the lease is out of range.", "The message gives the limits.";
-        TooManyClaims = "TOO_MANY_CLAIMS", [ResourceExhausted], [NotStored], "The node has reached its limit of claims.", "Retry later, with shorter leases.";
+        TooManyClaims = "TOO_MANY_CLAIMS", [ResourceExhausted], [NotStored], Later, "The node has reached its limit of claims.", "Retry later, with shorter leases.";
         NoPrimary = "NO_PRIMARY", [FailedPrecondition], [NotStored], "A primary that is needed for a claim or an unmerge did not answer.", "Retry when it is back.";
         Quarantined = "QUARANTINED", [FailedPrecondition], [NotStored], "The plugin [failed an audit](conflicts.md#when-a-resolver-goes-wrong-in-production).", "Repair the node, then `rejoin plugin release`.";
     }
@@ -193,7 +197,7 @@ reasons! {
         BadRole = "BAD_ROLE", [InvalidArgument], [NotStored], "The role has an unknown value.", "Use resolver, validator or both.";
         BadParams = "BAD_PARAMS", [InvalidArgument], [NotStored], "The plugin's `check-params` refused the params.", "Fix the params.";
         BadDigest = "BAD_DIGEST", [InvalidArgument], [NotStored], "The digest is malformed.", "Give 64 hexadecimal digits.";
-        Staging = "STAGING", [FailedPrecondition], [NotStored], "A node is still compiling the plugin.", "Retry.";
+        Staging = "STAGING", [FailedPrecondition], [NotStored], Later, "A node is still compiling the plugin.", "Retry.";
         NotStaged = "NOT_STAGED", [FailedPrecondition], [NotStored], "A member lacks the plugin, or members disagree on its results.", "Fix the node that the message names, or use `--without`.";
         PluginInUse = "PLUGIN_IN_USE", [FailedPrecondition], [NotStored], "A bucket binds the plugin, shadows it, or can roll back to it.", "The message names the bucket and the fix.";
         NoWayBack = "NO_WAY_BACK", [FailedPrecondition], [NotStored], "There is no such earlier binding to roll back to.", "See `rejoin plugin history`.";
@@ -205,9 +209,9 @@ reasons! {
         NoIncident = "NO_INCIDENT", [FailedPrecondition], [NotStored], "The plugin to release has no incident.", "Nothing.";
         BadShare = "BAD_SHARE", [InvalidArgument], [NotStored], "The percentage of a shadow run is out of range.", "Use 1 to 100.";
         NoReplay = "NO_REPLAY", [FailedPrecondition], [NotStored], "The bucket has no shadow resolver, or the replay is busy or ended early.", "Set one with `rejoin plugin shadow`, or retry.";
-        DryRun = "DRY_RUN", [ResourceExhausted], [NotStored], "Another dry run is in progress on this node.", "Retry, or use another node.";
-        Uploads = "UPLOADS", [ResourceExhausted], [NotStored], "The node has too many uploads in progress.", "Retry, or use another node.";
-        Downloads = "DOWNLOADS", [ResourceExhausted], [NotStored], "The node has too many downloads in progress.", "Retry, or use another node.";
+        DryRun = "DRY_RUN", [ResourceExhausted], [NotStored], Later, "Another dry run is in progress on this node.", "Retry, or use another node.";
+        Uploads = "UPLOADS", [ResourceExhausted], [NotStored], Later, "The node has too many uploads in progress.", "Retry, or use another node.";
+        Downloads = "DOWNLOADS", [ResourceExhausted], [NotStored], Later, "The node has too many downloads in progress.", "Retry, or use another node.";
         NoStart = "NO_START", [InvalidArgument], [NotStored], "The first message of an upload is not `start`.", "Send `start` first.";
         TwoStarts = "TWO_STARTS", [InvalidArgument], [NotStored], "An upload has two `start` messages.", "Send one.";
         EmptyPart = "EMPTY_PART", [InvalidArgument], [NotStored], "A message of an upload has neither `start` nor `chunk`.", "Set one of them.";
@@ -222,13 +226,13 @@ reasons! {
         NoWish = "NO_WISH", [InvalidArgument], [NotStored], "The request names no membership change.", "Name one.";
         NotAMember = "NOT_A_MEMBER", [FailedPrecondition], [NotStored], "A node that is not a member was asked to change the members.", "Use a member.";
         Minority = "MINORITY", [FailedPrecondition], [NotStored], "No majority of the members confirmed the change.", "Bring them back. `--force` works without them, but deleted keys can return.";
-        Changes = "CHANGES", [ResourceExhausted], [NotStored], "Too many changes are waiting for a majority.", "Retry in a moment.";
+        Changes = "CHANGES", [ResourceExhausted], [NotStored], Later, "Too many changes are waiting for a majority.", "Retry in a moment.";
         BadPolicy = "BAD_POLICY", [InvalidArgument], [NotStored], "The membership policy is invalid.", "Fix the setting that the message names.";
         ClusterVersion = "CLUSTER_VERSION", [FailedPrecondition], [NotStored], "Some nodes run a release without this feature.", "[Upgrade](upgrading.md) them.";
         NotRestored = "NOT_RESTORED", [Unavailable, DeadlineExceeded], [NotStored, Unknown], "A record did not reach all of its owners.", "Restore again when they are reachable.";
         BadRecord = "BAD_RECORD", [InvalidArgument], [NotStored], "A record of a backup is damaged.", "`rejoin backup verify`.";
         BadPartition = "BAD_PARTITION", [InvalidArgument], [NotStored], "The ring has no such partition.", "The message gives the number of partitions.";
-        TooManyBackups = "TOO_MANY_BACKUPS", [ResourceExhausted], [NotStored], "The node serves too many backups and restores.", "Retry when one has ended.";
+        TooManyBackups = "TOO_MANY_BACKUPS", [ResourceExhausted], [NotStored], Later, "The node serves too many backups and restores.", "Retry when one has ended.";
         TooManyBuckets = "TOO_MANY_BUCKETS", [InvalidArgument], [NotStored], "A backup request names too many buckets.", "Name fewer, or none for all.";
         TooManyRecords = "TOO_MANY_RECORDS", [InvalidArgument], [NotStored], "A backup or restore request has too many records.", "Send fewer at a time.";
     }
@@ -242,4 +246,16 @@ impl Reason {
             .copied()
             .find(|reason| reason.as_str() == name)
     }
+}
+
+/// The hint that goes with an error. `reason` is None for a numbered code.
+pub fn retry_hint(reason: Option<Reason>, code: Code) -> RetryHint {
+    let by_code = match code {
+        Code::Internal => RetryHint::Elsewhere,
+        Code::Unavailable | Code::DeadlineExceeded => RetryHint::Later,
+        _ => RetryHint::No,
+    };
+    reason
+        .and_then(|reason| reason.entry().retry)
+        .unwrap_or(by_code)
 }

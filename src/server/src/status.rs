@@ -1,11 +1,11 @@
 //! Builds the gRPC statuses that clients get, and maps the errors of the other crates to them.
 //!
-//! Every status carries a `google.rpc.ErrorInfo` (domain `rejoin`) with a stable reason, and for writes the
+//! Every status carries a `google.rpc.ErrorInfo` (domain `rejoin`) with a stable reason, the hint `retry`, and for writes the
 //! `outcome`: `not-stored` or `unknown` (law 8). An error type of the server has its mapping beside it, and calls this module.
 //!
 //! Invariant: a status without `outcome: unknown` means that nothing was stored.
 
-use crate::reason::{Outcome, Reason};
+use crate::reason::{Outcome, Reason, retry_hint};
 use rejoin_core::coordinator::request::{GetError, PutError, Rejection, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::escape::escape;
@@ -22,6 +22,7 @@ use rejoin_wire::bucket::PropertiesDecodeError;
 use rejoin_wire::key_value::RequestDecodeError;
 use rejoin_wire::keys::PageDecodeError;
 use rejoin_wire::proto::v1::ItemError;
+use rejoin_wire::retry_hint::RetryHint;
 use std::collections::HashMap;
 use std::time::Duration;
 use tonic::{Code, Status};
@@ -46,7 +47,18 @@ fn named(code: Code, name: &str, outcome: Option<Outcome>, error: impl ToString)
         .map(|outcome| ("outcome".to_owned(), outcome.as_str().to_owned()))
         .into_iter()
         .collect();
-    let details = ErrorDetails::with_error_info(name, DOMAIN, metadata);
+    with_facts(code, name, metadata, error)
+}
+
+fn with_facts(
+    code: Code,
+    name: &str,
+    mut facts: HashMap<String, String>,
+    error: impl ToString,
+) -> Status {
+    let hint = retry_hint(Reason::from_name(name), code).as_str();
+    facts.insert(RetryHint::METADATA.to_owned(), hint.to_owned());
+    let details = ErrorDetails::with_error_info(name, DOMAIN, facts);
     Status::with_error_details(code, shortened(error.to_string()), details)
 }
 
@@ -326,8 +338,12 @@ pub fn condition_failed<const FACTS: usize>(
     let facts = found.map(|(name, value)| (name.to_owned(), value));
     let mut metadata = HashMap::from(facts);
     metadata.insert("outcome".to_owned(), Outcome::NotStored.as_str().to_owned());
-    let details = ErrorDetails::with_error_info(Reason::ConditionFailed.as_str(), DOMAIN, metadata);
-    Status::with_error_details(Code::FailedPrecondition, error.to_string(), details)
+    with_facts(
+        Code::FailedPrecondition,
+        Reason::ConditionFailed.as_str(),
+        metadata,
+        error,
+    )
 }
 
 /// A bucket is not removed with its keys unless that is asked for.
@@ -458,6 +474,7 @@ pub fn of_item(status: &Status) -> ItemError {
         reason: info.map(|info| info.reason.clone()).unwrap_or_default(),
         outcome: fact("outcome").unwrap_or_default(),
         write_token: fact(WRITE_TOKEN).unwrap_or_default(),
+        retry: fact(RetryHint::METADATA).unwrap_or_default(),
     }
 }
 
@@ -603,9 +620,7 @@ pub fn of_refusal(refusal: &AccessRefusal) -> Status {
     ];
     let facts = facts.into_iter();
     let facts = facts.filter_map(|(name, fact)| Some((name.to_owned(), fact?.to_owned())));
-    let details =
-        ErrorDetails::with_error_info(refusal.reason(), DOMAIN, facts.collect::<HashMap<_, _>>());
-    Status::with_error_details(code, refusal.to_string(), details)
+    with_facts(code, refusal.reason(), facts.collect(), refusal)
 }
 
 /// The audit log could not record an administrator's action, which it must do first.

@@ -24,6 +24,11 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         upgrades: Vec::new(),
         needs_edits_choice: false,
         validator_level: String::new(),
+        layout: properties
+            .edits
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
         uses_write_tokens: false,
         is_merge_on_put_withheld: false,
     }

@@ -25,6 +25,7 @@ pub mod proto;
 pub mod put_error;
 pub mod repair;
 pub mod resolved;
+pub mod retry_hint;
 pub mod scan;
 mod scan_query;
 pub mod unmerge;

@@ -54,6 +54,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "prost",
             "rand",
             "rejoin-core",
+            "rejoin-edits",
+            "rejoin-json",
             "rejoin-wire",
             "rustls",
             "serde",

@@ -9,6 +9,7 @@
 #[path = "../../../../tests/checker/edits/mod.rs"]
 mod checker;
 mod cost;
+mod defaults;
 mod histories;
 mod layouts;
 mod replica;

@@ -57,7 +57,7 @@ pub trait BatchReply: Message + Default + 'static {
     const IS_WRITE: bool;
 
     /// The index of its request, and the outcome if it has one.
-    fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>);
+    fn split(self) -> (u64, Option<Result<LineOutcome, Box<proto::ItemError>>>);
 }
 
 /// The line of each request that is not answered yet, by its index.
@@ -146,7 +146,7 @@ fn reply_line(reply: impl BatchReply, numbers: &LineNumbers) -> Result<ReplyLine
     let outcome = outcome.ok_or_else(|| status::broken("a reply of the batch has no outcome"))?;
     let outcome = outcome.unwrap_or_else(|error| LineOutcome::Failed {
         line,
-        error: error.into(),
+        error: (*error).into(),
     });
     Ok(ReplyLine { index, outcome })
 }
@@ -159,10 +159,10 @@ fn is_json_lines(asked: &HeaderMap) -> bool {
 impl BatchReply for proto::BatchGetResponse {
     const IS_WRITE: bool = false;
 
-    fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>) {
+    fn split(self) -> (u64, Option<Result<LineOutcome, Box<proto::ItemError>>>) {
         let outcome = self.outcome.map(|outcome| match outcome {
             batch_get_response::Outcome::Response(got) => Ok(LineOutcome::Got(got.into())),
-            batch_get_response::Outcome::Error(error) => Err(error),
+            batch_get_response::Outcome::Error(error) => Err(error.into()),
         });
         (self.index, outcome)
     }
@@ -171,10 +171,10 @@ impl BatchReply for proto::BatchGetResponse {
 impl BatchReply for proto::BatchPutResponse {
     const IS_WRITE: bool = true;
 
-    fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>) {
+    fn split(self) -> (u64, Option<Result<LineOutcome, Box<proto::ItemError>>>) {
         let outcome = self.outcome.map(|outcome| match outcome {
             batch_put_response::Outcome::Response(put) => Ok(LineOutcome::Put(put.into())),
-            batch_put_response::Outcome::Error(error) => Err(error),
+            batch_put_response::Outcome::Error(error) => Err(error.into()),
         });
         (self.index, outcome)
     }
@@ -183,12 +183,12 @@ impl BatchReply for proto::BatchPutResponse {
 impl BatchReply for proto::BatchApplyResponse {
     const IS_WRITE: bool = true;
 
-    fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>) {
+    fn split(self) -> (u64, Option<Result<LineOutcome, Box<proto::ItemError>>>) {
         let outcome = self.outcome.map(|outcome| match outcome {
             batch_apply_response::Outcome::Response(applied) => {
                 Ok(LineOutcome::Applied(applied.into()))
             }
-            batch_apply_response::Outcome::Error(error) => Err(error),
+            batch_apply_response::Outcome::Error(error) => Err(error.into()),
         });
         (self.index, outcome)
     }

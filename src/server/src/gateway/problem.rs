@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderValue};
 use rejoin_wire::proto::v1::ItemError;
+use rejoin_wire::retry_hint::RetryHint;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use tonic::{Code, Status};
@@ -34,6 +35,9 @@ pub struct Problem {
     /// `not-stored`: the request changed nothing. `unknown`: the write may be stored; read before you write again.
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<String>,
+    /// Whether the same request can succeed: `elsewhere` at another node, `later`, or `no`. The outcome says whether to repeat a write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry: Option<String>,
     /// Further facts, depending on the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     metadata: BTreeMap<String, String>,
@@ -64,6 +68,7 @@ impl From<Status> for Problem {
         let mut problem = Self::from(status::of_item(&status));
         problem.metadata = info.into_iter().flat_map(|info| info.metadata).collect();
         problem.metadata.remove("outcome");
+        problem.metadata.remove(RetryHint::METADATA);
         problem.with(passed_out(status.metadata().as_ref()))
     }
 }
@@ -83,6 +88,7 @@ impl From<ItemError> for Problem {
             code: format!("{code:?}"),
             reason: error.reason,
             outcome: Some(error.outcome).filter(|outcome| !outcome.is_empty()),
+            retry: Some(error.retry).filter(|retry| !retry.is_empty()),
             metadata: BTreeMap::new(),
             headers: Box::default(),
         }

@@ -584,6 +584,7 @@ class Bucket(_message.Message):
     USES_WRITE_TOKENS_FIELD_NUMBER: _builtins.int
     IS_MERGE_ON_PUT_WITHHELD_FIELD_NUMBER: _builtins.int
     NEEDS_EDITS_CHOICE_FIELD_NUMBER: _builtins.int
+    LAYOUT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     validator_level: _builtins.str
     """The validator's level, which decides what it is shown: `stored` or `views`. Empty without a validator."""
@@ -593,6 +594,8 @@ class Bucket(_message.Message):
     """Merge on put is off because of the law check or an incident, not because an operator has turned it off."""
     needs_edits_choice: _builtins.bool
     """The resolver is one for which `edits` must be set. Set by `Describe` and `List`."""
+    layout: _builtins.str
+    """In a bucket that merges edits: how its documents are split, as JSON in the form of a resolver's extra `fields`. Otherwise empty."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """Every field is set."""
@@ -631,10 +634,11 @@ class Bucket(_message.Message):
         uses_write_tokens: _builtins.bool = ...,
         is_merge_on_put_withheld: _builtins.bool = ...,
         needs_edits_choice: _builtins.bool = ...,
+        layout: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "is_merge_on_put_withheld", b"is_merge_on_put_withheld", "needs_edits_choice", b"needs_edits_choice", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "is_merge_on_put_withheld", b"is_merge_on_put_withheld", "layout", b"layout", "needs_edits_choice", b"needs_edits_choice", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,8 +6,9 @@ Get, put and delete: the paper's interface (Dynamo 4.1), and the delete that it 
 Deadlines are gRPC's own (`grpc-timeout`); without one a request has 5 s, and 10 s at most.
 
 Errors carry a `google.rpc.ErrorInfo` with domain `rejoin`; its metadata `outcome` says whether a write may be stored:
-`not-stored` or `unknown`. A retry policy has to look at it: DEADLINE_EXCEEDED is returned only when a deadline passed, and a
-shortage of replicas is UNAVAILABLE, whether it was seen before anything was stored or after.
+`not-stored` or `unknown`. Its metadata `retry` says whether the request can succeed as it is: `elsewhere`, `later` or `no`.
+A retry policy has to look at both: DEADLINE_EXCEEDED is returned only when a deadline passed, and a shortage of replicas is
+UNAVAILABLE, whether it was seen before anything was stored or after.
 """
 
 from collections import abc as _abc
@@ -1525,6 +1526,7 @@ class ItemError(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
     WRITE_TOKEN_FIELD_NUMBER: _builtins.int
+    RETRY_FIELD_NUMBER: _builtins.int
     code: _builtins.int
     """A google.rpc.Code."""
     message: _builtins.str
@@ -1536,6 +1538,8 @@ class ItemError(_message.Message):
     """For a write with a token, as in the metadata of its ErrorInfo. `spent`: no request with this token is or will be stored.
     `unused`: this request has stored nothing, but another with its token may. Otherwise empty.
     """
+    retry: _builtins.str
+    """Whether the request can succeed as it is: `elsewhere`, `later` or `no`."""
     def __init__(
         self,
         *,
@@ -1544,10 +1548,11 @@ class ItemError(_message.Message):
         reason: _builtins.str = ...,
         outcome: _builtins.str = ...,
         write_token: _builtins.str = ...,
+        retry: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "outcome", b"outcome", "reason", b"reason", "write_token", b"write_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "outcome", b"outcome", "reason", b"reason", "retry", b"retry", "write_token", b"write_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

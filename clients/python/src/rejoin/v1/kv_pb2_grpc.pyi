@@ -6,8 +6,9 @@ Get, put and delete: the paper's interface (Dynamo 4.1), and the delete that it 
 Deadlines are gRPC's own (`grpc-timeout`); without one a request has 5 s, and 10 s at most.
 
 Errors carry a `google.rpc.ErrorInfo` with domain `rejoin`; its metadata `outcome` says whether a write may be stored:
-`not-stored` or `unknown`. A retry policy has to look at it: DEADLINE_EXCEEDED is returned only when a deadline passed, and a
-shortage of replicas is UNAVAILABLE, whether it was seen before anything was stored or after.
+`not-stored` or `unknown`. Its metadata `retry` says whether the request can succeed as it is: `elsewhere`, `later` or `no`.
+A retry policy has to look at both: DEADLINE_EXCEEDED is returned only when a deadline passed, and a shortage of replicas is
+UNAVAILABLE, whether it was seen before anything was stored or after.
 """
 
 from collections import abc as _abc

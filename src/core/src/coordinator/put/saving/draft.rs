@@ -69,7 +69,8 @@ impl<'a> Drafting<'a> {
             .map(|bytes| parse("the document", bytes))
             .transpose()?;
         let mut document = self.joined()?;
-        let (from, seen) = self.start(&document)?;
+        let defaults = self.defaults()?;
+        let (from, seen) = self.start(&document, defaults.is_some())?;
         let is_missing = !document.clock().includes(&seen);
         let hopeless = self.hopeless(&document);
         let heard = match self.heard {
@@ -101,6 +102,9 @@ impl<'a> Drafting<'a> {
                 DocumentError::Resplit { .. } => conflict(&format!("nothing was stored: {error}")),
                 _ => refused(error),
             })?;
+        if let Some(defaults) = &defaults {
+            document.set_defaults_aside(defaults, dot, self.layout);
+        }
         let mut abandoned = if has_heard_all { hopeless } else { Vec::new() };
         abandoned.extend((is_missing && self.properties.needs_previous()).then_some(dot));
         if !abandoned.is_empty() {
@@ -200,8 +204,27 @@ impl<'a> Drafting<'a> {
         Ok(document)
     }
 
+    /// The `from` of a save whose writer has found no document.
+    fn defaults(&self) -> Result<Option<Json<'a>>, PutError> {
+        let PutRequest { context, terms, .. } = self.request;
+        if terms.base.is_empty() || context.is_absent() || !self.saw_nothing() {
+            return Ok(None);
+        }
+        let from = parse("`from`", &terms.base)?;
+        Ok(matches!(from, Json::Object(_)).then_some(from))
+    }
+
+    fn saw_nothing(&self) -> bool {
+        let context = &self.request.context;
+        context.saw_no_value || SeenSaves::from(context) == SeenSaves::default()
+    }
+
     /// The documents that the writer started from, and what it had seen.
-    fn start(&self, document: &Document) -> Result<(Vec<Json<'a>>, SeenSaves), PutError> {
+    fn start(
+        &self,
+        document: &Document,
+        has_defaults: bool,
+    ) -> Result<(Vec<Json<'a>>, SeenSaves), PutError> {
         let clock = document.clock();
         let PutRequest {
             context,
@@ -210,7 +233,7 @@ impl<'a> Drafting<'a> {
             ..
         } = self.request;
         let seen = SeenSaves::from(context);
-        let saw_nothing = context.saw_no_value || seen == SeenSaves::default();
+        let saw_nothing = self.saw_nothing();
         let takes_all = terms.condition == Some(WriteCondition::IfPresent);
         if version.is_tombstone() {
             return Ok((
@@ -243,7 +266,7 @@ impl<'a> Drafting<'a> {
                 clock.clone(),
             ));
         }
-        let from = match (!terms.base.is_empty())
+        let from = match (!terms.base.is_empty() && !has_defaults)
             .then(|| parse("`from`", &terms.base))
             .transpose()?
         {

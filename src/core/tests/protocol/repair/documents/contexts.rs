@@ -1,7 +1,8 @@
 //! What a writer can do with a context that does not cover the whole key.
 
-use super::{Desk, Held, rejection};
+use super::{DAY_MS, Desk, Held, rejection};
 use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{PutError, Rejection, WriteKind};
 use rejoin_core::reconcile::question::Ask;
@@ -41,6 +42,29 @@ fn removal_after_a_repeated_replacement_holds_or_is_refused() {
         } else {
             assert_eq!(desk.get().value, json!({ "tea": 1 }));
         }
+    }
+}
+
+#[test]
+fn from_with_the_context_of_a_missing_key_is_the_writers_defaults() {
+    for is_collected in [false, true] {
+        let mut desk = Desk::new(json!({ "old": 1 }));
+        desk.delete(Context::default()).unwrap();
+        if is_collected {
+            desk.cluster.run(7 * DAY_MS);
+            desk.collect();
+        }
+        let defaults = Held {
+            value: json!({ "theme": "light", "size": 12, "zoom": 1 }),
+            context: desk.get().context,
+        };
+        desk.save(&defaults, json!({ "theme": "dark" })).unwrap();
+        desk.save(&defaults, json!({ "size": 10 })).unwrap();
+        assert_eq!(
+            desk.get().value,
+            json!({ "theme": "dark", "size": 10, "zoom": 1 })
+        );
+        assert_eq!(desk.object().live(0).count(), 1);
     }
 }
 

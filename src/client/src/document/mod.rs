@@ -2,10 +2,12 @@
 //!
 //! Invariant: the value differs from `seen` only by the application's own changes, even if a call is dropped half-way.
 
+mod dump;
+
 use crate::apply::AppliedView;
 use crate::bucket::Bucket;
+use crate::codec::{changed, decode, encode};
 use crate::error::Error;
-use crate::round_trip::align;
 use crate::save::SaveBase;
 use crate::value::OpaqueContext;
 use bytes::Bytes;
@@ -36,6 +38,13 @@ struct PreparedSave {
     edited: String,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SaveMode {
+    Merge,
+    Settle,
+    Copy,
+}
+
 impl Bucket {
     /// Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`.
     pub async fn open(&self, key: impl AsRef<[u8]>) -> Result<OpenDocument, Error> {
@@ -47,15 +56,10 @@ impl Bucket {
         &self,
         key: impl AsRef<[u8]>,
     ) -> Result<OpenDocument<T>, Error> {
-        // A document has a context of its own, which a session's puts must not use.
-        let bucket = Self {
-            remembered: None,
-            ..self.clone()
-        };
         if !self.descriptions.may_merge_edits(&self.name) {
             self.descriptions.forget(&self.name);
         }
-        let fetched = bucket.get(key.as_ref()).fetch().await?;
+        let fetched = self.for_documents().get(key.as_ref()).fetch().await?;
         if fetched.is_view || !self.descriptions.may_merge_edits(&self.name) {
             return Err(Error::Refused {
                 reason: "BUCKET_HAS_NO_EDITS".to_owned(),
@@ -65,13 +69,26 @@ impl Bucket {
                 ),
             });
         }
-        let base = SaveBase::from(&fetched.read);
-        let mut document = OpenDocument {
+        OpenDocument::new(self, key.as_ref(), SaveBase::from(&fetched.read))
+    }
+
+    /// A document has a context of its own, which a session's puts must not use.
+    fn for_documents(&self) -> Self {
+        Self {
+            remembered: None,
+            ..self.clone()
+        }
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
+    fn new(bucket: &Bucket, key: &[u8], base: SaveBase) -> Result<Self, Error> {
+        let mut document = Self {
             value: T::default(),
             siblings: Vec::new(),
             warnings: Vec::new(),
-            bucket,
-            key: Bytes::copy_from_slice(key.as_ref()),
+            bucket: bucket.for_documents(),
+            key: Bytes::copy_from_slice(key),
             base: base.clone(),
             seen: String::new(),
             pending: None,
@@ -79,9 +96,7 @@ impl Bucket {
         document.show(base)?;
         Ok(document)
     }
-}
 
-impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
     /// Whether the key had a document when it was last read or written.
     pub fn exists(&self) -> bool {
         !self.base.documents.is_empty()
@@ -99,15 +114,25 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
 
     /// Stores the changes to `value`, which then is the merged document. After an error it is unchanged.
     ///
+    /// Do not assign an older clone to `value` afterwards: it lacks what others have saved, and would undo that. If you work on a
+    /// clone, use [`save_copy`](Self::save_copy).
+    ///
     /// After an unknown outcome, call it again: it repeats the request under the same id. `DOCUMENT_GONE` means that the
     /// document was deleted or has expired; [`reload`](Self::reload) to start again.
     pub async fn save(&mut self) -> Result<(), Error> {
-        self.store(false).await
+        self.store(SaveMode::Merge).await
+    }
+
+    /// Stores what differs between `copy` and `value`, which then is `copy`. What others have saved is neither merged in nor undone,
+    /// so you can go on with your own state, and save that again. [`reload`](Self::reload) shows their edits.
+    pub async fn save_copy(&mut self, copy: T) -> Result<(), Error> {
+        self.value = copy;
+        self.store(SaveMode::Copy).await
     }
 
     /// Like [`save`](Self::save), and `value` also decides every field in which the siblings differ.
     pub async fn settle(&mut self) -> Result<(), Error> {
-        self.store(true).await
+        self.store(SaveMode::Settle).await
     }
 
     /// Gets the document again, and discards unsaved changes.
@@ -132,38 +157,45 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         self.show(SaveBase::new(deleted.written.context.0, Vec::new()))
     }
 
-    async fn store(&mut self, settles: bool) -> Result<(), Error> {
+    async fn store(&mut self, mode: SaveMode) -> Result<(), Error> {
         let edited = encode(&self.value)?;
         self.warnings.clear();
-        let save = match self.pending.clone() {
-            Some(pending) if pending.edited == edited && !settles => pending,
+        let mut save = match self.pending.clone() {
+            Some(pending) if pending.edited == edited && mode != SaveMode::Settle => pending,
             _ => {
                 self.confirm().await?;
-                self.prepare(edited, settles)?
+                self.prepare(edited, mode).await?
             }
         };
-        let applied = self.send(&save, false).await?;
-        // The save is stored, so what follows must not fail it.
-        if let Err(error) = self.on_saved(save, applied).await {
+        let applied = self.send(&mut save, mode == SaveMode::Copy).await?;
+        if mode == SaveMode::Copy {
+            self.go_on_from(save, applied.context);
+        } else if let Err(error) = self.on_saved(save, applied).await {
+            // The save is stored, so this must not fail it.
             self.warnings
                 .push(format!("the merged document could not be read: {error}"));
         }
         Ok(())
     }
 
-    fn prepare(&self, edited: String, settles: bool) -> Result<PreparedSave, Error> {
-        let (from, to) = match &self.base.documents[..] {
-            [] => (Vec::new(), edited.clone()),
-            [_, _, ..] if settles => (
-                self.siblings.iter().map(encode).collect::<Result<_, _>>()?,
-                edited.clone(),
-            ),
-            [stored, ..] => {
-                let (from, to) = align(&String::from_utf8_lossy(stored), &self.seen, &edited);
-                (vec![from], to)
-            }
+    async fn prepare(&mut self, edited: String, mode: SaveMode) -> Result<PreparedSave, Error> {
+        let documents = &self.base.documents;
+        let (from, to) = if let Some(stored) = documents.first() {
+            let layout = self.bucket.description(self.bucket.end()).await.layout;
+            let to = changed::<T>(
+                [&String::from_utf8_lossy(stored), &self.seen, &edited],
+                &layout,
+            )?;
+            let from = if mode == SaveMode::Settle {
+                documents.clone()
+            } else {
+                vec![stored.clone()]
+            };
+            (from, to)
+        } else {
+            let defaults = (self.seen != "{}").then(|| self.seen.clone().into());
+            (Vec::from_iter(defaults), edited.clone())
         };
-        let from = from.into_iter().map(Bytes::from).collect();
         Ok(PreparedSave {
             from: SaveBase::new(self.base.context.clone(), from),
             to: to.into(),
@@ -189,14 +221,34 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
 
     /// Repeats the pending save, for the context of its own document, which later changes have started from.
     async fn confirm(&mut self) -> Result<(), Error> {
-        if let Some(pending) = self.pending.clone() {
-            let applied = self.send(&pending, true).await?;
+        if let Some(mut pending) = self.pending.clone() {
+            let applied = self.send(&mut pending, true).await?;
             self.go_on_from(pending, applied.context);
         }
         Ok(())
     }
 
-    async fn send(&mut self, save: &PreparedSave, omits_view: bool) -> Result<AppliedView, Error> {
+    async fn send(
+        &mut self,
+        save: &mut PreparedSave,
+        omits_view: bool,
+    ) -> Result<AppliedView, Error> {
+        let outcome = self.send_once(save, omits_view).await;
+        let is_gone =
+            matches!(&outcome, Err(Error::Refused { reason, .. }) if reason == "DOCUMENT_GONE");
+        if !is_gone || self.exists() || save.from.documents.is_empty() {
+            return outcome;
+        }
+        // A node of 0.5.0 takes the defaults for a document that was deleted.
+        save.from = SaveBase::new(save.from.context.clone(), Vec::new());
+        self.send_once(save, omits_view).await
+    }
+
+    async fn send_once(
+        &mut self,
+        save: &PreparedSave,
+        omits_view: bool,
+    ) -> Result<AppliedView, Error> {
         let mut apply = self
             .bucket
             .apply(&self.key, save.from.operation(&save.to))
@@ -217,7 +269,6 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
     }
 
     fn show(&mut self, base: SaveBase) -> Result<(), Error> {
-        let decode = |json: &Bytes| serde_json::from_slice::<T>(json).map_err(unfit);
         let value = match base.documents.first() {
             Some(first) => decode(first)?,
             None => serde_json::from_str("{}").unwrap_or_default(),
@@ -225,7 +276,10 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         let seen = encode(&value)?;
         self.siblings = match &base.documents[..] {
             [] | [_] => Vec::new(),
-            siblings => siblings.iter().map(decode).collect::<Result<_, _>>()?,
+            siblings => siblings
+                .iter()
+                .map(|json| decode(json))
+                .collect::<Result<_, _>>()?,
         };
         self.value = value;
         self.seen = seen;
@@ -239,16 +293,5 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         self.seen = save.edited;
         self.siblings.clear();
         self.pending = None;
-    }
-}
-
-fn encode<T: Serialize>(value: &T) -> Result<String, Error> {
-    serde_json::to_string(value).map_err(unfit)
-}
-
-fn unfit(error: impl std::fmt::Display) -> Error {
-    Error::Refused {
-        reason: "BAD_VALUE".to_owned(),
-        message: format!("the document does not fit its type: {error}"),
     }
 }

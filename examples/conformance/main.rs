@@ -5,8 +5,11 @@
 //! REJOIN=target/debug/rejoin clients/conformance/run target/debug/examples/conformance
 //! ```
 
+mod model;
+
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
+use model::Model;
 use rejoin_client::proto::{Binding, Condition, Properties};
 use rejoin_client::{
     AppliedView, Apply, BearerToken, Bucket, CallRouting, CartItems, Client, Delete, Error,
@@ -54,7 +57,11 @@ struct Request {
     r#type: String,
     exact: Option<bool>,
     edits: Option<bool>,
+    if_absent: bool,
     document: String,
+    model: bool,
+    steps: Vec<Vec<Json>>,
+    dump: String,
     field: String,
     set: BTreeMap<String, Json>,
     remove: Vec<String>,
@@ -83,6 +90,8 @@ struct Adapter {
     clients: Mutex<BTreeMap<String, Client>>,
     sessions: Mutex<BTreeMap<(String, String), Session>>,
     documents: Mutex<BTreeMap<String, OpenDocument>>,
+    /// Each with the program's own copy.
+    models: Mutex<BTreeMap<String, (OpenDocument<Model>, Model)>>,
     watches: Mutex<BTreeMap<String, Watch>>,
     /// Each with the changes that it has read and `next` has not returned.
     feeds: Mutex<BTreeMap<String, (FeedReader, VecDeque<FeedChange>)>>,
@@ -117,8 +126,15 @@ impl Adapter {
             }
             "create_bucket" => {
                 let client = self.client(request).await?;
-                let created = client.create_bucket(&request.bucket, request.properties());
-                created.await?;
+                if request.if_absent {
+                    client
+                        .ensure_bucket(&request.bucket, request.properties())
+                        .await?;
+                } else {
+                    client
+                        .create_bucket(&request.bucket, request.properties())
+                        .await?;
+                }
             }
             "push_plugin" => {
                 let wasm = std::fs::read(&request.file)?;
@@ -142,6 +158,9 @@ impl Adapter {
             "typed" => {
                 let view = serve_typed(&self.client(request).await?, request).await?;
                 return Ok(json!({"view": view}));
+            }
+            _ if request.model || !request.steps.is_empty() => {
+                return self.serve_model(request).await;
             }
             "open" | "edit" => return self.serve_document(request).await,
             "next" => return self.next(&request.watch).await,
@@ -188,6 +207,36 @@ impl Adapter {
         }
         let warned = !document.warnings().is_empty();
         Ok(json!({"view": document.value, "siblings": document.siblings().len(), "warned": warned}))
+    }
+
+    async fn serve_model(&self, request: &Request) -> anyhow::Result<Json> {
+        let mut models = self.models.lock().await;
+        if request.model {
+            let bucket = self.bucket(request).await?;
+            let document: OpenDocument<Model> = if request.op == "restore" {
+                bucket.restore_as(&request.dump)?
+            } else {
+                bucket.open_as(raw(&request.key)).await?
+            };
+            let copy = document.value.clone();
+            models.insert(request.document.clone(), (document, copy));
+            return Ok(json!({}));
+        }
+        let (document, copy) = models
+            .get_mut(&request.document)
+            .context("no such document")?;
+        // `kept` changes nothing here, because no reference outlives a save.
+        if request.method == "save_copy" {
+            copy.edit(&request.steps)?;
+            document.save_copy(copy.clone()).await?;
+            return Ok(json!({}));
+        }
+        document.value.edit(&request.steps)?;
+        if request.method == "dump" {
+            return Ok(json!({"dump": document.dump()?}));
+        }
+        document.save().await?;
+        Ok(json!({}))
     }
 
     async fn next(&self, watch: &str) -> anyhow::Result<Json> {

@@ -1,0 +1,3 @@
+import { record, byId, union, latest, same } from "rejoin";
+
+export const merge = record({ slots: union, items: byId("id", record({}, latest)), log: same }, latest);

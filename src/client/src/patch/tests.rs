@@ -1,0 +1,126 @@
+//! The law that one edit changes one stored path, over types that lose in every way.
+
+use super::*;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Value, json};
+
+const LAYOUT: &str = r#"{"fields": {"items": {"by": "id"}, "times": "set"}}"#;
+
+fn patched(texts: [&str; 3]) -> Result<String, UnclearList> {
+    let layout = Layout::parse(LAYOUT.as_bytes()).unwrap();
+    Patch::default().apply(texts, &layout).map(Cow::into_owned)
+}
+
+/// A type, by what it loses. Each bit of `losses` stands for one kind.
+fn read(value: &Value, losses: u8) -> Value {
+    let loses = |bit: u8| losses & (1 << bit) != 0;
+    match value {
+        Value::Object(fields) => {
+            let kept = fields.iter().filter(|(name, value)| {
+                !(loses(0) && *name == "unknown" || loses(1) && **value == json!(0))
+            });
+            let mut object =
+                Value::from_iter(kept.map(|(name, value)| (name.clone(), read(value, losses))));
+            if loses(2) {
+                object["filled"] = json!({"a": "", "b": ""});
+            }
+            object
+        }
+        Value::Array(items) => {
+            let mut items = Vec::from_iter(items.iter().map(|item| read(item, losses)));
+            if loses(3) && items.iter().all(|item| item["id"].is_number()) {
+                items.sort_by_key(|item| item["name"].to_string());
+            }
+            items.into()
+        }
+        Value::String(text) if loses(4) => text.replace(".000Z", "Z").into(),
+        Value::Number(number) if loses(5) && number.as_u64().is_some_and(|it| it > 1 << 53) => {
+            (number.as_u64().unwrap() & !1).into()
+        }
+        other => other.clone(),
+    }
+}
+
+fn document(random: &mut StdRng) -> Value {
+    let time = |index: u64| format!("0{index}:00:00.000Z");
+    let mut list = || {
+        let item = |index: u64, draw: u64| json!({"id": (1 << 53) + 4 * index + 1, "name": format!("{draw}-{index}"), "n": draw % 2, "at": time(index), "unknown": index});
+        let count = random.random_range(1..6);
+        Value::from_iter((0..count).map(|index| item(index, random.random_range(0..9))))
+    };
+    json!({"items": list(), "log": list(), "times": Value::from_iter((0..4).map(time)), "n": 0, "unknown": [1]})
+}
+
+#[test]
+fn one_edit_changes_one_stored_path_whatever_the_type_loses() {
+    let mut random = StdRng::seed_from_u64(1);
+    for round in 0..64 * 40 {
+        let losses = (round % 64) as u8;
+        let stored = document(&mut random);
+        let seen = read(&stored, losses);
+        let list = ["items", "log"][random.random_range(0..2)];
+        let shown = random.random_range(0..seen[list].as_array().unwrap().len());
+        let mut items = stored[list].as_array().unwrap().iter();
+        let origin = items
+            .position(|item| item["name"] == seen[list][shown]["name"])
+            .unwrap();
+        let kind = random.random_range(0..6);
+        let edit = |document: &Value, index: usize| {
+            let mut document = document.clone();
+            match kind {
+                0 => document[list][index]["name"] = json!("new"),
+                1 => drop(document[list].as_array_mut().unwrap().remove(index)),
+                2 => document[list]
+                    .as_array_mut()
+                    .unwrap()
+                    .push(json!({"id": 7})),
+                3 => drop(document["times"].as_array_mut().unwrap().remove(round % 4)),
+                4 => document[list][index]["filled"]["a"] = json!("set"),
+                _ => document["n"] = json!(5),
+            }
+            document
+        };
+        let texts = [&stored, &seen, &edit(&seen, shown)].map(Value::to_string);
+        let found = patched(texts.each_ref().map(String::as_str));
+        assert_eq!(
+            found,
+            Ok(edit(&stored, origin).to_string()),
+            "losses {losses:06b}, edit {kind}"
+        );
+    }
+}
+
+#[test]
+fn unclear_pairing_fails_only_if_it_matters() {
+    let unclear = Err(UnclearList("/l".to_owned()));
+    let seen = r#"{"l":[{"a":1},{"a":2}]}"#;
+    let edited = r#"{"l":[{"a":3}]}"#;
+    assert_eq!(
+        patched([r#"{"l":[{"a":1,"x":1},{"a":2,"x":2}]}"#, seen, edited]),
+        unclear
+    );
+    assert_eq!(
+        patched([r#"{"l":[{"a": 1}, {"a": 2}]}"#, seen, edited]).unwrap(),
+        edited
+    );
+    let twins = [
+        r#"{"l":[{"a":1,"x":1},{"a":1,"x":2}]}"#,
+        r#"{"l":[{"a":1},{"a":1}]}"#,
+        r#"{"l":[{"a":1}]}"#,
+    ];
+    assert_eq!(patched(twins), unclear);
+}
+
+#[test]
+fn items_that_the_type_drops_stay_unless_they_repeat_a_removed_one() {
+    assert_eq!(
+        patched([
+            r#"["b",null,"a","b","c"]"#,
+            r#"["a","b","c"]"#,
+            r#"["a","c"]"#
+        ])
+        .unwrap(),
+        r#"[null,"a","c"]"#
+    );
+}

@@ -1,0 +1,61 @@
+//! Keeps the defaults of a writer who creates a document from competing with what other writers have set.
+//!
+//! Two writers open settings that do not exist yet. One chooses a theme and the other a size, but each saves the whole of its
+//! type. A value that equals its default is stored as a spare one, which shows only while the field has no other.
+//!
+//! Invariant: a value that differs from its default is left as the save has stamped it.
+
+use crate::layout::{Layout, Split};
+use crate::node::{FieldNode, FieldValue, find};
+use crate::seen::SaveDot;
+use rejoin_json::Json;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// For a field that the save `dot` has just added as a whole.
+pub fn set_aside(node: &mut FieldNode, default: &Json, dot: SaveDot, layout: &Layout) {
+    let Some((split, members)) = layout
+        .split()
+        .and_then(|split| split.members(default).map(|members| (split, members)))
+    else {
+        if has_value(node, default, dot) {
+            let own = node.values.iter_mut().filter(|value| value.dot == dot);
+            own.for_each(|value| value.ceded = Some(Rc::default()));
+        }
+        return;
+    };
+    node.open(&split, |other| other == dot);
+    if find(&node.values, dot).is_none_or(|own| own.content.split() != Some(&split)) {
+        return;
+    }
+    let is_known_list = split != Split::Fields && node.values.len() > 1;
+    let defaults = BTreeMap::from_iter(members);
+    for child in &mut node.children {
+        let Some(default) = defaults.get(&child.name) else {
+            continue;
+        };
+        if find(&child.values, dot).is_none() {
+            // The writer has removed it.
+            if has_only_defaults(child) {
+                child.additions.clear();
+            }
+        } else if is_known_list && child.values.len() == 1 && has_value(child, default, dot) {
+            // An earlier creator has removed it.
+            child.additions.clear();
+        } else {
+            let inner = layout.child(&child.name);
+            set_aside(child, default, dot, inner);
+        }
+    }
+}
+
+fn has_value(node: &FieldNode, json: &Json, dot: SaveDot) -> bool {
+    find(&node.values, dot)
+        .is_some_and(|own| matches!(&own.content, FieldValue::Whole(own) if own == json))
+}
+
+fn has_only_defaults(node: &FieldNode) -> bool {
+    let mut values = node.values.iter();
+    values.all(|value| value.is_spare() || value.content.split().is_some())
+        && node.children.iter().all(has_only_defaults)
+}

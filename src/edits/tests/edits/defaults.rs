@@ -1,0 +1,92 @@
+//! Two writers create one document, each from the defaults of its type.
+
+use crate::replica::{Base, Replica, json};
+use crate::results::LAYOUT;
+
+const DEFAULTS: &str =
+    r#"{"size":12,"note":"","box":{"a":0,"b":0},"tags":["inbox"],"items":[{"id":1,"n":0,"m":0}]}"#;
+
+fn create(replica: &mut Replica, change: [&str; 2]) -> Base {
+    let mut writer = Base::default();
+    let to = DEFAULTS.replace(change[0], change[1]);
+    replica.save_then(&mut writer, Some(&to), |document, save, layout| {
+        document.set_defaults_aside(&json(DEFAULTS), save.dot, layout);
+    });
+    writer
+}
+
+#[track_caller]
+fn shows(replica: &Replica, changes: &[[&str; 2]]) {
+    let expected = changes
+        .iter()
+        .fold(DEFAULTS.to_owned(), |text, [old, new]| {
+            text.replace(old, new)
+        });
+    let found = replica.read().documents;
+    assert_eq!(
+        Vec::from_iter(found.iter().map(|text| json(text))),
+        [json(&expected)]
+    );
+}
+
+const SETTINGS: [[&str; 2]; 6] = [
+    [r#""size":12"#, r#""size":10"#],
+    [r#""note":"""#, r#""note":"mine""#],
+    [r#""a":0"#, r#""a":1"#],
+    [r#""b":0"#, r#""b":2"#],
+    [r#""n":0"#, r#""n":3"#],
+    [r#""m":0"#, r#""m":4"#],
+];
+
+#[test]
+fn default_loses_to_what_another_has_set_in_any_order_and_across_a_partition() {
+    for one in SETTINGS {
+        for other in SETTINGS.into_iter().filter(|other| *other != one) {
+            let [mut left, mut right] = [1, 2].map(|node| Replica::new(node, LAYOUT));
+            create(&mut left, one);
+            shows(&left, &[one]);
+            let mut both = left.clone();
+            create(&mut both, other);
+            shows(&both, &[one, other]);
+            create(&mut right, other);
+            left.join(&right);
+            shows(&left, &[one, other]);
+        }
+    }
+}
+
+#[test]
+fn removed_default_stays_removed_at_a_node_that_has_both_saves() {
+    let removal = [r#"["inbox"]"#, "[]"];
+    for changes in [[removal, SETTINGS[0]], [SETTINGS[0], removal]] {
+        let mut replica = Replica::new(1, LAYOUT);
+        for change in changes {
+            create(&mut replica, change);
+        }
+        shows(&replica, &changes);
+    }
+}
+
+#[test]
+fn both_creators_can_go_on_to_change_a_default() {
+    for is_joined in [false, true] {
+        for turn in [0, 1] {
+            let [mut left, mut right] = [1, 2].map(|node| Replica::new(node, LAYOUT));
+            let first = create(&mut left, SETTINGS[0]);
+            let second = create(if is_joined { &mut right } else { &mut left }, SETTINGS[1]);
+            left.join(&right);
+            let mut writer = [first, second][turn].clone();
+            let to = writer.documents[0].replace(SETTINGS[2][0], SETTINGS[2][1]);
+            left.save(&mut writer, Some(&to));
+            shows(&left, &SETTINGS[..3]);
+        }
+    }
+}
+
+#[test]
+fn two_values_that_were_both_set_still_conflict() {
+    let mut replica = Replica::new(1, LAYOUT);
+    create(&mut replica, SETTINGS[0]);
+    create(&mut replica, [SETTINGS[0][0], r#""size":14"#]);
+    assert_eq!(replica.read().documents.len(), 2);
+}
