@@ -65,7 +65,7 @@ func (b *Bucket) Changes(ctx context.Context, from Feed) iter.Seq2[ChangePage, e
 func (b *Bucket) CollectionChanges(ctx context.Context, collection string, from Feed) iter.Seq2[ChangePage, error] {
 	if collection == "" {
 		return func(yield func(ChangePage, error) bool) {
-			yield(ChangePage{}, &Error{ErrRefused, "BAD_COLLECTION", "the collection's name is empty"})
+			yield(ChangePage{}, refused("BAD_COLLECTION", "the collection's name is empty"))
 		}
 	}
 	return b.changes(ctx, []byte(collection), from)

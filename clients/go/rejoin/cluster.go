@@ -99,7 +99,7 @@ func (c *cluster) close() {
 // onOutcome learns from the end of an attempt whether its node is to be doubted.
 func (c *cluster) onOutcome(ctx context.Context, l *link, failed *Error) {
 	switch n := l.node; {
-	case failed != nil && slices.Contains(doubtfulReasons, failed.Reason):
+	case failed != nil && failed.doubtsNode:
 		n.doubt(l, doubtfulAnswer)
 	case failed == nil || failed.isAnswer():
 		if failed != nil && failed.Reason == overloaded {

@@ -52,7 +52,7 @@ func (c *coverage) check(ctx context.Context, n *node, stub rejoinpb.ClusterClie
 	}
 	const format = "the addresses of %d members lead to other nodes, so a watch would miss changes; " +
 		"give each node its own advertise_client, or set Config.Addresses"
-	return &Error{ErrRefused, wrongNode, fmt.Sprintf(format, unreached)}
+	return refused(wrongNode, fmt.Sprintf(format, unreached))
 }
 
 // forget records that a stream has ended. Another node may answer there next time.

@@ -149,5 +149,5 @@ func (b *Bucket) isTyped(ctx context.Context) bool {
 
 func (b *Bucket) typedRefusal() *Error {
 	message := "the bucket " + b.name + " has a type, and a view cannot be put back; change its keys with Apply"
-	return &Error{ErrRefused, "BUCKET_IS_TYPED", message}
+	return refused("BUCKET_IS_TYPED", message)
 }

@@ -84,7 +84,7 @@ func (d *Document[T]) Reload(ctx context.Context, options ...GetOption) error {
 	}
 	if name := d.bucket.name; reply.IsView || !d.bucket.cluster.descriptions.recall(name).mayMergeEdits() {
 		message := "the bucket " + name + " does not merge edits; use Update, or a bucket created with Edits"
-		return &Error{ErrRefused, "BUCKET_HAS_NO_EDITS", message}
+		return refused("BUCKET_HAS_NO_EDITS", message)
 	}
 	return d.showLatestFirst(reply)
 }

@@ -47,6 +47,13 @@ const (
 	tokenUnused = "unused"
 )
 
+// A node's word on whether a request can succeed as it is.
+const (
+	retryElsewhere = "elsewhere"
+	retryLater     = "later"
+	retryNo        = "no"
+)
+
 // Error is a failed request.
 type Error struct {
 	// Class is ErrRefused, ErrUnavailable, ErrUnknownOutcome or ErrSiblings.
@@ -54,6 +61,9 @@ type Error struct {
 	// Reason is the node's word for the cause, such as NO_SUCH_BUCKET. It may be empty.
 	Reason  string
 	Message string
+
+	// The node has said that another one may do better.
+	doubtsNode bool
 }
 
 func (e *Error) Error() string {
@@ -83,11 +93,15 @@ func Reason(err error) string {
 }
 
 func unavailable(reason, format string, arguments ...any) *Error {
-	return &Error{ErrUnavailable, reason, fmt.Sprintf(format, arguments...)}
+	return &Error{Class: ErrUnavailable, Reason: reason, Message: fmt.Sprintf(format, arguments...)}
+}
+
+func refused(reason, message string) *Error {
+	return &Error{Class: ErrRefused, Reason: reason, Message: message}
 }
 
 func errNegativeTTL() *Error {
-	return &Error{ErrRefused, "BAD_TTL", "the time to live is negative"}
+	return refused("BAD_TTL", "the time to live is negative")
 }
 
 // allowsAnotherNode holds for a missing bucket too: the node may not have heard of a new one yet.
@@ -107,9 +121,7 @@ const (
 )
 
 var (
-	transientCodes   = []codes.Code{codes.Unavailable, codes.DeadlineExceeded}
-	transientReasons = []string{overloaded, "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"}
-	requestAtFault   = []codes.Code{
+	requestAtFault = []codes.Code{
 		codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition,
 		codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented,
 	}
@@ -127,8 +139,8 @@ func (u unsent) GRPCStatus() *status.Status {
 
 // failure is how an attempt ended. Its reason is empty unless a node gave it, and its outcome unless there is proof.
 type failure struct {
-	code                                 codes.Code
-	message, reason, outcome, writeToken string
+	code                                        codes.Code
+	message, reason, outcome, writeToken, retry string
 }
 
 func failureOf(err error) failure {
@@ -136,7 +148,7 @@ func failureOf(err error) failure {
 	for _, detail := range ended.Details() {
 		// What something else says, such as a proxy, proves nothing.
 		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Domain == "rejoin" {
-			return failure{ended.Code(), ended.Message(), info.Reason, info.Metadata["outcome"], info.Metadata["write_token"]}
+			return failure{ended.Code(), ended.Message(), info.Reason, info.Metadata["outcome"], info.Metadata["write_token"], info.Metadata["retry"]}
 		}
 	}
 	if errors.As(err, &unsent{}) || ended.Code() == codes.Unavailable && slices.Contains(leftOutMessages, ended.Message()) {
@@ -158,20 +170,33 @@ func errorOf(err error, effect effect) *Error {
 }
 
 func failureOfItem(item *rejoinpb.ItemError) failure {
-	return failure{codes.Code(item.GetCode()), item.GetMessage(), item.GetReason(), item.GetOutcome(), item.GetWriteToken()}
+	return failure{codes.Code(item.GetCode()), item.GetMessage(), item.GetReason(), item.GetOutcome(), item.GetWriteToken(), item.GetRetry()}
+}
+
+// retryHint infers the hint if there is none: from a node of 0.5.0, a proxy, or gRPC itself.
+func (f failure) retryHint() string {
+	switch {
+	case f.retry != "":
+		return f.retry
+	case f.code == codes.Unavailable || f.code == codes.Internal:
+		return retryElsewhere
+	case f.code == codes.DeadlineExceeded || f.reason == overloaded:
+		return retryLater
+	case f.reason == "" && !slices.Contains(requestAtFault, f.code):
+		return retryLater
+	}
+	return retryNo
 }
 
 func (f failure) classify(effect effect) *Error {
-	class := ErrUnavailable
+	failed := &Error{Class: ErrUnavailable, Reason: f.reason, Message: f.message}
+	retry := f.retryHint()
 	switch {
-	case f.outcome == notStored:
-		if !slices.Contains(transientCodes, f.code) && !slices.Contains(transientReasons, f.reason) {
-			class = ErrRefused
-		}
-	case effect == writes:
-		class = ErrUnknownOutcome
-	case slices.Contains(requestAtFault, f.code):
-		class = ErrRefused
+	case effect == writes && f.outcome != notStored:
+		failed.Class = ErrUnknownOutcome
+	case retry == retryNo:
+		failed.Class = ErrRefused
 	}
-	return &Error{class, f.reason, f.message}
+	failed.doubtsNode = retry == retryElsewhere && failed.isAnswer()
+	return failed
 }

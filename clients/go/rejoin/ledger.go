@@ -183,7 +183,7 @@ func (d *load) end(err error) error {
 		case f.failed == nil:
 		case !f.entry.isOver:
 			return f.failed
-		case concluded == nil && slices.Contains(doubtfulReasons, f.failed.Reason):
+		case concluded == nil && f.failed.doubtsNode:
 			concluded = f.failed
 		}
 	}

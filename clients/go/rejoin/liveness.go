@@ -21,9 +21,6 @@ const (
 	probePauseMax   = 16 * time.Second
 )
 
-// The answers of a node that cannot serve requests.
-var doubtfulReasons = []string{"NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", outcomeUnknown}
-
 // cause is why a node is doubted.
 type cause int
 

@@ -170,5 +170,5 @@ func unfit(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &Error{ErrRefused, "BAD_VALUE", "the document does not fit its type: " + err.Error()}
+	return refused("BAD_VALUE", "the document does not fit its type: "+err.Error())
 }

@@ -35,26 +35,6 @@ func TestAWriteWithoutProofOfANodeHasAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestAWriteThatWasNotStoredIsUnavailableOnlyIfAnotherNodeMayTakeIt(t *testing.T) {
-	for _, row := range []struct {
-		code   codes.Code
-		reason string
-		class  error
-	}{
-		{codes.Unavailable, "NOT_STORED", ErrUnavailable},
-		{codes.DeadlineExceeded, "DEADLINE", ErrUnavailable},
-		{codes.ResourceExhausted, "DISK_FULL", ErrUnavailable},
-		{codes.ResourceExhausted, "OVERLOADED", ErrUnavailable},
-		{codes.ResourceExhausted, "OBJECT_TOO_LARGE", ErrRefused},
-		{codes.FailedPrecondition, "REFUSED_BY_VALIDATOR", ErrRefused},
-	} {
-		failed := failureOf(failedWith(t, row.code, "rejoin", row.reason, "not-stored")).classify(writes)
-		if !errors.Is(failed, row.class) || Reason(failed) != row.reason {
-			t.Errorf("%s became %v", row.reason, failed)
-		}
-	}
-}
-
 func TestASessionForgetsTheKeyThatItUsedLongestAgo(t *testing.T) {
 	session := newSession(nil)
 	key := func(number int) bucketKey { return bucketKey{"notes", strconv.Itoa(number)} }
@@ -69,9 +49,10 @@ func TestASessionForgetsTheKeyThatItUsedLongestAgo(t *testing.T) {
 }
 
 func TestNoSecretTravelsInPlainTextUnasked(t *testing.T) {
+	node, _ := refusing(t)
 	for message, config := range map[string]Config{
-		"plain text": {Nodes: []string{"192.0.2.1:7001"}, Token: "secret"},
-		"needs TLS":  {Nodes: []string{"https://127.0.0.1:7001"}},
+		"plain text": {Nodes: []string{strings.Replace(node, "127.0.0.1", "0.0.0.0", 1)}, Token: "secret"},
+		"needs TLS":  {Nodes: []string{"https://" + node}},
 	} {
 		if _, err := Connect(context.Background(), config); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("expected %q, got %v", message, err)

@@ -56,7 +56,7 @@ func (h Handle[V]) GetDetailed(ctx context.Context, key string, options ...GetOp
 		cause = "it has another type"
 	}
 	message := fmt.Sprintf("the bucket %s did not return the expected view: %s", h.Bucket.name, cause)
-	return none, &Error{ErrRefused, "NO_VIEW", message}
+	return none, refused("NO_VIEW", message)
 }
 
 // Apply applies any operation of the type, such as several changes of a map at once.
@@ -94,7 +94,7 @@ func query[A any](ctx context.Context, bucket *Bucket, key string, question obje
 	if answer, ok := decodeView[A](read.Values[0].Data); ok {
 		return answer, nil
 	}
-	return none, &Error{ErrRefused, "NO_VIEW", fmt.Sprintf("the bucket %s has another type", bucket.name)}
+	return none, refused("NO_VIEW", fmt.Sprintf("the bucket %s has another type", bucket.name))
 }
 
 func decodeView[V any](data []byte) (V, bool) {
