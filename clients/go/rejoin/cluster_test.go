@@ -120,11 +120,11 @@ func TestAnUpdateEndsAlthoughEveryRoundIsOvertaken(t *testing.T) {
 		return []byte("mine"), err
 	}
 	first := func(siblings [][]byte) ([]byte, error) { return siblings[0], nil }
-	_, err := bucket.UpdateWith(ctx, "k", change, first, UpdateOptions{Timeout: time.Nanosecond, Strict: true})
+	_, err := bucket.UpdateWith(ctx, "k", change, first, UpdateOptions{Timeout: time.Nanosecond})
 	if Reason(err) != "CONDITION_FAILED" {
-		t.Errorf("a strict update returned %v", err)
+		t.Errorf("an update with default options returned %v", err)
 	}
-	written, err := bucket.UpdateWith(ctx, "k", change, first, UpdateOptions{Timeout: time.Nanosecond})
+	written, err := bucket.UpdateWith(ctx, "k", change, first, UpdateOptions{Timeout: time.Nanosecond, AllowUnconditional: true})
 	must(t, err)
 	if rounds != 1+33 || written.Siblings != 2 || !written.IsUnconditional {
 		t.Errorf("%d rounds ended with %+v", rounds, written)

@@ -1,6 +1,6 @@
 // Read-modify-write: a get, the caller's function, and a put on the condition that nothing came between.
 //
-// Invariant: contention alone fails an update only if its caller has asked for that.
+// Invariant: an update puts without its condition only if its caller has allowed that.
 
 package rejoin
 
@@ -26,7 +26,10 @@ const (
 type UpdateOptions struct {
 	// Timeout is how long conflicts are retried; by default the client's.
 	Timeout time.Duration
-	// Strict refuses the update with CONDITION_FAILED after that, instead of putting without a condition.
+	// AllowUnconditional lets the update put without a condition after that time and at least 32 conflicts, instead
+	// of failing. That may leave a sibling, or lose a concurrent update. The result then has IsUnconditional set.
+	AllowUnconditional bool
+	// Strict overrides AllowUnconditional. An update with neither is strict too.
 	Strict bool
 	// RequireFirstPrimary is as [WithFirstPrimary].
 	RequireFirstPrimary bool
@@ -50,8 +53,8 @@ type MergeFunc func(siblings [][]byte) ([]byte, error)
 // end the update and are returned. The new value keeps the content type and metadata of the first value read, and
 // expires when the last of the values read would have.
 //
-// After the client's timeout and at least 32 conflicts, it puts without a condition and sets IsUnconditional in its
-// result. A bucket that has a type is refused with BUCKET_IS_TYPED: use [Bucket.Apply].
+// If the conflicts last until the client's timeout, it is refused with CONDITION_FAILED and has stored nothing.
+// A bucket that has a type is refused with BUCKET_IS_TYPED: use [Bucket.Apply].
 func (b *Bucket) Update(ctx context.Context, key string, change ChangeFunc, merge MergeFunc) (Written, error) {
 	return b.UpdateWith(ctx, key, change, merge, UpdateOptions{})
 }
@@ -66,8 +69,9 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 		timeout = min(timeout, time.Until(end)/4*3) // The last round must end before ctx does.
 	}
 	deadline := time.Now().Add(timeout)
+	isStrict := options.Strict || !options.AllowUnconditional
 	for conflicts := 0; ; conflicts++ {
-		isLast := !options.Strict && conflicts >= updateConditionalPutsMin && time.Now().After(deadline)
+		isLast := !isStrict && conflicts >= updateConditionalPutsMin && time.Now().After(deadline)
 		reply, err := b.get(ctx, key, []GetOption{WithReadQuorum(options.Quorum)})
 		if err != nil {
 			return Written{}, err
@@ -97,7 +101,7 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 		}
 		written, err := b.putOrSave(ctx, request, base, withAttributesOf(reply.Values))
 		isConflict := Reason(err) == "CONDITION_FAILED" || Reason(err) == "WRITE_CONFLICT"
-		if isLast || !isConflict || options.Strict && time.Now().After(deadline) {
+		if isLast || !isConflict || isStrict && time.Now().After(deadline) {
 			written.IsUnconditional = isLast && err == nil
 			return written, err
 		}

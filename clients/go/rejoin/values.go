@@ -62,7 +62,7 @@ type Written struct {
 	// Merged is the value that was stored instead, if the bucket merged on put.
 	Merged   *Value
 	Warnings []string
-	// IsUnconditional says that an update met conflicts until its timeout, and then put without a condition.
+	// IsUnconditional says that an update with AllowUnconditional has put without its condition.
 	IsUnconditional bool
 	// Zones are those of the replicas that acknowledged.
 	Zones []string
