@@ -40,9 +40,10 @@ const (
 )
 
 type node struct {
-	address      string
-	cluster      *cluster
-	exposesToken bool
+	address string
+	cluster *cluster
+	// Not nil if the token cannot travel there safely, so that nothing is sent.
+	exposure *Error
 	// Replaced only with the mutex held.
 	link     atomic.Pointer[link]
 	liveness liveness
@@ -73,10 +74,10 @@ func addressOf(url string) string {
 // newNode does not connect yet.
 func newNode(address string, c *cluster) (*node, error) {
 	n := &node{
-		address:      address,
-		cluster:      c,
-		exposesToken: c.config.Token != "" && c.config.TLS == nil && !c.config.PrivateNetwork && !isLoopback(address),
-		watching:     map[*grpc.ClientConn]int{},
+		address:  address,
+		cluster:  c,
+		exposure: tokenExposure(address, c.config),
+		watching: map[*grpc.ClientConn]int{},
 	}
 	first, err := newLink(n)
 	if err != nil {
@@ -111,8 +112,8 @@ func dial(address string, config Config, origin *pinnedOrigin, extra ...grpc.Dia
 	if config.Token != "" {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
 	}
-	warnOfPlainToken(address, config)
-	if isLoopback(address) {
+	// gRPC would match NO_PROXY against the resolved address, and so use the proxy for a host that is exempt by name.
+	if proxyFor(address) == "" {
 		options = append(options, grpc.WithNoProxy())
 	}
 	return grpc.NewClient("dns:///"+address, append(options, extra...)...)
@@ -212,9 +213,8 @@ func (n *node) close() {
 
 // connect waits until one of the node's connections is established.
 func (n *node) connect(ctx context.Context, connection *grpc.ClientConn, wait time.Duration) *Error {
-	if n.exposesToken {
-		message := "the token would travel to " + n.address + " in plain text; set Config.TLS or Config.PrivateNetwork"
-		return &Error{Class: ErrRefused, Message: message}
+	if n.exposure != nil {
+		return n.exposure
 	}
 	if connection.GetState() == connectivity.Ready {
 		return nil

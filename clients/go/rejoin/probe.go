@@ -68,7 +68,7 @@ func firstResponsive(ctx context.Context, nodes []*node) (int, *Error) {
 
 // needsNoProbe holds too if a probe would expose the token. The attempt refuses such a node.
 func (n *node) needsNoProbe() bool {
-	return n.exposesToken || n.liveness.quietFor() < signOfLife
+	return n.exposure != nil || n.liveness.quietFor() < signOfLife
 }
 
 func (n *node) probeIfDue() {

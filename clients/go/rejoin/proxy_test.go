@@ -4,7 +4,7 @@ package rejoin
 
 import (
 	"context"
-	"log/slog"
+	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -29,7 +29,7 @@ func refusing(t *testing.T) (address string, connections *atomic.Int32) {
 	return listener.Addr().String(), connections
 }
 
-func TestAProxyGetsNoLoopbackAndErrorsAndWarningsNameIt(t *testing.T) {
+func TestAProxyGetsNoLoopbackAndNoPlainTokenAndErrorsNameIt(t *testing.T) {
 	// A process reads the variables only once.
 	if os.Getenv("IS_PROXY_TEST") == "" {
 		child := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
@@ -43,21 +43,19 @@ func TestAProxyGetsNoLoopbackAndErrorsAndWarningsNameIt(t *testing.T) {
 	t.Setenv("HTTPS_PROXY", "http://user:secret@"+proxy)
 	for _, c := range []struct {
 		host, token         string
-		isProxied, isWarned bool
-	}{{"127.0.0.1", "token", false, false}, {"0.0.0.0", "", true, false}, {"0.0.0.0", "token", true, true}} {
-		var logged strings.Builder
-		slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
+		isProxied, isDirect bool
+	}{{"127.0.0.1", "token", false, true}, {"0.0.0.0", "token", false, false}, {"0.0.0.0", "", true, false}} {
 		node, direct := refusing(t)
 		nodes := []string{strings.Replace(node, "127.0.0.1", c.host, 1)}
 		_, err := Connect(context.Background(), Config{Nodes: nodes, Token: c.token, PrivateNetwork: true, Timeout: time.Second})
-		if (proxied.Load() > 0) != c.isProxied || (direct.Load() > 0) == c.isProxied {
+		if (proxied.Load() > 0) != c.isProxied || (direct.Load() > 0) != c.isDirect {
 			t.Errorf("%+v: %d connections to the proxy, and %d to the node", c, proxied.Load(), direct.Load())
 		}
-		if strings.Contains(err.Error(), "the proxy "+proxy) != c.isProxied || strings.Contains(err.Error(), "secret") {
+		if strings.Contains(err.Error(), "the proxy "+proxy) == c.isDirect || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%+v: got %v", c, err)
 		}
-		if strings.Contains(logged.String(), "can read the token") != c.isWarned {
-			t.Errorf("%+v: logged %q", c, logged.String())
+		if errors.Is(err, ErrRefused) != (!c.isProxied && !c.isDirect) {
+			t.Errorf("%+v: got %v", c, err)
 		}
 	}
 }
