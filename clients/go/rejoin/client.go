@@ -38,7 +38,7 @@ type Config struct {
 	TLS *tls.Config
 	// Token identifies the caller to a cluster with an access file.
 	Token string
-	// PrivateNetwork allows sending the token without TLS to other addresses than loopback.
+	// PrivateNetwork allows sending the token without TLS to other addresses than loopback, but never through a proxy.
 	PrivateNetwork bool
 	// Timeout bounds each request with all its attempts, unless its context ends earlier; 5 s by default.
 	// Nodes give a get or a put 10 s at most.
@@ -123,9 +123,9 @@ func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejo
 	})
 }
 
-// EnsureBucket is like [Client.CreateBucket], but succeeds if the bucket exists. It stays as it is, and a warning names
-// each given property that it does not have. Any role in an existing bucket is enough; only an administrator may create
-// one.
+// EnsureBucket is like [Client.CreateBucket], but succeeds if the bucket exists. It stays as it is. If it lacks the
+// given type, resolver, validator, Exact or Edits, the call is refused with BUCKET_DIFFERS. Another version of a plugin,
+// or any other difference, is logged. Any role in an existing bucket is enough; only an administrator may create one.
 func (c *Client) EnsureBucket(ctx context.Context, name string, properties *rejoinpb.Properties) error {
 	createErr := c.CreateBucket(ctx, name, properties)
 	exists := Reason(createErr) == "BUCKET_EXISTS"
@@ -137,10 +137,10 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, properties *rejo
 	}
 	described, err := c.Bucket(name).askDescription(ctx, c.cluster.config.Timeout)
 	if err == nil {
-		c.warnOfDifferences(ctx, name, properties, described.GetBucket().GetProperties())
+		return c.compareBucket(ctx, name, properties, described.GetBucket().GetProperties())
 	}
 	if exists {
-		return nil
+		return err
 	}
 	if Reason(err) == "NO_SUCH_BUCKET" {
 		message := "there is no bucket " + name + ", and only an administrator may create it"

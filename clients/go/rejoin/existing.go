@@ -1,6 +1,6 @@
 // How a bucket that EnsureBucket has found differs from the one asked for.
 //
-// Invariant: only properties that were given are compared, and a comparison that cannot be made finds no difference.
+// Invariant: only properties that were given are compared, and a comparison that cannot be made is an error.
 
 package rejoin
 
@@ -18,7 +18,16 @@ import (
 // The shortest start of a digest that nodes accept.
 const digestPrefixMin = 6
 
-func (c *Client) warnOfDifferences(ctx context.Context, bucket string, wanted, found *rejoinpb.Properties) {
+// likeness is how a bound plugin compares with the one asked for.
+type likeness int
+
+const (
+	anotherPlugin likeness = iota
+	anotherVersion
+	samePlugin
+)
+
+func (c *Client) compareBucket(ctx context.Context, bucket string, wanted, found *rejoinpb.Properties) error {
 	var listed *rejoinpb.ListPluginsResponse
 	if wanted.GetType() != "" || wanted.GetResolver() != nil || wanted.GetValidator() != nil {
 		var err error
@@ -27,52 +36,78 @@ func (c *Client) warnOfDifferences(ctx context.Context, bucket string, wanted, f
 			return l.plugins.List(ctx, &rejoinpb.ListPluginsRequest{})
 		})
 		if err != nil {
-			return
+			return err
 		}
 	}
-	if names := strings.Join(differences(wanted, found, listed.GetPlugins()), ", "); names != "" {
-		message := "rejoin: the bucket exists, and keeps its own " + names + "; to change a bucket, use `rejoin deploy`"
-		slog.WarnContext(ctx, message, "bucket", bucket)
+	const remedy = "; to change a bucket, use `rejoin deploy`"
+	lacking, others := differences(wanted, found, listed.GetPlugins())
+	if len(lacking) > 0 {
+		return refused("BUCKET_DIFFERS", "the bucket "+bucket+" exists without the requested "+strings.Join(lacking, ", ")+remedy)
 	}
+	if len(others) > 0 {
+		slog.WarnContext(ctx, "rejoin: the bucket exists, and keeps its own "+strings.Join(others, ", ")+remedy, "bucket", bucket)
+	}
+	return nil
 }
 
-// differences returns their names. plugins says which version a name means.
-func differences(wanted, found *rejoinpb.Properties, plugins []*rejoinpb.PluginStatus) []string {
-	names := slices.DeleteFunc(unequalFields(wanted.ProtoReflect(), found.ProtoReflect(), ""), func(path string) bool {
-		return path == "type" || strings.HasSuffix(path, ".plugin")
-	})
-	if asked := wanted.GetType(); asked != "" {
-		isMeant, isBuiltIn := means(asked, found.GetResolver().GetPlugin(), plugins)
-		// A built-in type has another name than its plugin.
-		if found.GetType() == "" || !(isMeant || isBuiltIn && withoutVersion(asked) == found.GetType()) {
-			names = append(names, "type")
+// differences names the rules that the bucket lacks, and the other properties that differ.
+func differences(wanted, found *rejoinpb.Properties, plugins []*rejoinpb.PluginStatus) (lacking, others []string) {
+	for _, path := range unequalFields(wanted.ProtoReflect(), found.ProtoReflect(), "") {
+		like := anotherVersion
+		switch path {
+		case "type":
+			like = typeLikeness(wanted.GetType(), found, plugins)
+		case "resolver.plugin":
+			like, _ = pluginLikeness(wanted.GetResolver().GetPlugin(), found.GetResolver().GetPlugin(), plugins)
+		case "validator.plugin":
+			like, _ = pluginLikeness(wanted.GetValidator().GetPlugin(), found.GetValidator().GetPlugin(), plugins)
+		}
+		switch name := strings.TrimSuffix(path, ".plugin"); {
+		case like == anotherPlugin, path == "edits" && wanted.GetEdits(), path == "exact" && wanted.GetExact():
+			lacking = append(lacking, name)
+		case like == anotherVersion:
+			others = append(others, name)
 		}
 	}
-	for role, bindings := range map[string][2]*rejoinpb.Binding{
-		"resolver":  {wanted.GetResolver(), found.GetResolver()},
-		"validator": {wanted.GetValidator(), found.GetValidator()},
-	} {
-		asked := bindings[0].GetPlugin()
-		if isMeant, _ := means(asked, bindings[1].GetPlugin(), plugins); asked != "" && !isMeant {
-			names = append(names, role)
-		}
-	}
-	slices.Sort(names)
-	return names
+	slices.Sort(lacking)
+	slices.Sort(others)
+	return lacking, others
 }
 
-// means reports whether a name or digest means the bound plugin, and whether that is a built-in one.
-func means(wanted, bound string, plugins []*rejoinpb.PluginStatus) (isMeant, isBuiltIn bool) {
-	isMeant = len(wanted) >= digestPrefixMin && strings.HasPrefix(bound, wanted)
+func typeLikeness(wanted string, found *rejoinpb.Properties, plugins []*rejoinpb.PluginStatus) likeness {
+	if found.GetType() == "" {
+		return anotherPlugin
+	}
+	like, isBuiltIn := pluginLikeness(wanted, found.GetResolver().GetPlugin(), plugins)
+	// A built-in type has another name than its plugin.
+	if isBuiltIn && withoutVersion(wanted) == found.GetType() {
+		return samePlugin
+	}
+	return like
+}
+
+// pluginLikeness compares a name or digest with the bound plugin, and reports whether that is a built-in one.
+func pluginLikeness(wanted, bound string, plugins []*rejoinpb.PluginStatus) (like likeness, isBuiltIn bool) {
+	wantedName, boundName := withoutVersion(wanted), ""
 	for _, status := range plugins {
-		if plugin := status.GetPlugin(); plugin.GetDigest() == bound {
+		plugin := status.GetPlugin()
+		isWanted := slices.Contains(status.GetReferences(), wanted) ||
+			len(wanted) >= digestPrefixMin && strings.HasPrefix(plugin.GetDigest(), wanted)
+		if isWanted {
+			wantedName = plugin.GetName()
+		}
+		if plugin.GetDigest() == bound {
+			boundName, isBuiltIn = plugin.GetName(), strings.HasSuffix(plugin.GetVersion(), "+shipped")
 			// A bucket keeps its version of a built-in plugin when the nodes are upgraded.
-			isBuiltIn = strings.HasSuffix(plugin.GetVersion(), "+shipped")
-			isNamed := slices.Contains(status.GetReferences(), wanted) || isBuiltIn && withoutVersion(wanted) == plugin.GetName()
-			return isMeant || isNamed, isBuiltIn
+			if isWanted || isBuiltIn && withoutVersion(wanted) == boundName {
+				return samePlugin, isBuiltIn
+			}
 		}
 	}
-	return isMeant, false
+	if wantedName == boundName {
+		return anotherVersion, isBuiltIn
+	}
+	return anotherPlugin, isBuiltIn
 }
 
 func withoutVersion(reference string) string {

@@ -6,7 +6,6 @@
 package rejoin
 
 import (
-	"bytes"
 	"encoding/json"
 	"maps"
 	"reflect"
@@ -149,26 +148,4 @@ func allOf[T any](values ...any) (all []T) {
 		all = append(all, typed)
 	}
 	return all
-}
-
-func decodeDocument[T any](document []byte) (value T, err error) {
-	decoder := json.NewDecoder(bytes.NewReader(document))
-	decoder.UseNumber()
-	err = unfit(decoder.Decode(&value))
-	return value, err
-}
-
-func encodeDocument(value any) ([]byte, error) {
-	var encoded bytes.Buffer
-	encoder := json.NewEncoder(&encoded)
-	encoder.SetEscapeHTML(false)
-	err := unfit(encoder.Encode(value))
-	return bytes.TrimSpace(encoded.Bytes()), err
-}
-
-func unfit(err error) error {
-	if err == nil {
-		return nil
-	}
-	return refused("BAD_VALUE", "the document does not fit its type: "+err.Error())
 }

@@ -4,7 +4,6 @@ package rejoin
 
 import (
 	"context"
-	"fmt"
 	"log"
 	"os"
 	"regexp"
@@ -65,7 +64,7 @@ func TestAForcedDeleteSkipsTheValidator(t *testing.T) {
 	expect(t, "0")(deleted.Survivors, err)
 }
 
-func TestEnsureBucketWarnsOfWhatAnExistingBucketKeeps(t *testing.T) {
+func TestEnsureBucketFailsForAMissingRuleAndWarnsOfOtherDifferences(t *testing.T) {
 	ctx, client, counters := newBucket(t, &rejoinpb.Properties{Type: "counter"})
 	source, err := os.ReadFile("../../conformance/keep.js")
 	must(t, err)
@@ -88,7 +87,7 @@ func TestEnsureBucketWarnsOfWhatAnExistingBucketKeeps(t *testing.T) {
 	}
 	two, no := uint32(2), false
 	ensure(counters.name, &rejoinpb.Properties{Type: "counter", Exact: &no}, "")
-	ensure(counters.name, &rejoinpb.Properties{Type: "set", N: &two}, "n, type")
+	ensure(counters.name, &rejoinpb.Properties{Type: "counter", N: &two}, "n")
 
 	ruled := &rejoinpb.Properties{Validator: &rejoinpb.Binding{Plugin: name}}
 	push("first")
@@ -96,15 +95,17 @@ func TestEnsureBucketWarnsOfWhatAnExistingBucketKeeps(t *testing.T) {
 	ensure(name, ruled, "")
 	push("second")
 	ensure(name, ruled, "validator")
-}
 
-func TestAnOperationWarnsOfAStringThatIsNotUTF8(t *testing.T) {
-	var logged strings.Builder
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged)
-	for text, warnings := range map[string]int{"\xff": 1, "\\\xff": 1, `\ufffd`: 0, "\ufffd": 0} {
-		logged.Reset()
-		_, err := encodeJSON(context.Background(), "b", []string{text})
-		expect(t, fmt.Sprint(warnings))(strings.Count(logged.String(), "not UTF-8"), err)
+	for lacking, properties := range map[string]*rejoinpb.Properties{
+		"type":      {Type: "set"},
+		"exact":     {Type: "counter", Exact: proto.Bool(true)},
+		"edits":     {Edits: proto.Bool(true)},
+		"resolver":  {Resolver: &rejoinpb.Binding{Plugin: "max"}},
+		"validator": ruled,
+	} {
+		err := client.EnsureBucket(ctx, counters.name, properties)
+		if Reason(err) != "BUCKET_DIFFERS" || !strings.Contains(err.Error(), "requested "+lacking+";") {
+			t.Errorf("a bucket without its %s: got %v", lacking, err)
+		}
 	}
 }

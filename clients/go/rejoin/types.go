@@ -5,15 +5,13 @@
 package rejoin
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 )
 
 // Handle is a bucket whose operations are JSON, and whose view is the JSON of a V. A number in an any is a
-// [json.Number]. A change returns the view right after it, or the zero V if the caller may write but not read.
+// [encoding/json.Number]. A change returns the view right after it, or the zero V if the caller may write but not read.
 type Handle[V any] struct {
 	// Bucket is for deletes, scans and raw gets.
 	Bucket *Bucket
@@ -71,9 +69,9 @@ func (h Handle[V]) Apply(ctx context.Context, key string, operation any, options
 // ApplyDetailed is [Handle.Apply] with the rest of the answer: Changed, IsViewLater, and the context for a condition.
 func (h Handle[V]) ApplyDetailed(ctx context.Context, key string, operation any, options ...WriteOption) (AppliedView[V], error) {
 	// Nodes recognise a retry by these bytes. Marshal sorts the keys of a map, so every process makes the same ones.
-	encoded, err := encodeJSON(ctx, h.Bucket.name, operation)
+	encoded, err := encodeJSON(operation)
 	if err != nil {
-		return AppliedView[V]{}, &Error{Class: ErrRefused, Message: "the operation has no form in JSON: " + err.Error()}
+		return AppliedView[V]{}, refused("BAD_VALUE", "the operation has no form in JSON: "+err.Error())
 	}
 	applied, err := h.Bucket.Apply(ctx, key, encoded, options...)
 	view, _ := decodeView[V](applied.View)
@@ -83,9 +81,9 @@ func (h Handle[V]) ApplyDetailed(ctx context.Context, key string, operation any,
 // query returns the type's answer; that for a missing key is the zero A.
 func query[A any](ctx context.Context, bucket *Bucket, key string, question object, options []GetOption) (A, error) {
 	var none A
-	encoded, err := encodeJSON(ctx, bucket.name, question)
+	encoded, err := encodeJSON(question)
 	if err != nil {
-		return none, &Error{Class: ErrRefused, Message: "the query has no form in JSON: " + err.Error()}
+		return none, refused("BAD_VALUE", "the query has no form in JSON: "+err.Error())
 	}
 	read, err := bucket.Query(ctx, key, encoded, options...)
 	if err != nil || len(read.Values) == 0 {
@@ -98,13 +96,8 @@ func query[A any](ctx context.Context, bucket *Bucket, key string, question obje
 }
 
 func decodeView[V any](data []byte) (V, bool) {
-	var view, none V
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.UseNumber()
-	if decoder.Decode(&view) != nil {
-		return none, false
-	}
-	return view, true
+	view, err := decodeDocument[V](data)
+	return view, err == nil
 }
 
 type object = map[string]any

@@ -6,6 +6,7 @@ package rejoin
 
 import (
 	"crypto/rand"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -64,6 +65,13 @@ func setOptions(put *rejoinpb.PutRequest, options []WriteOption) error {
 	}
 	if int64(put.GetTtlMs()) < 0 {
 		return errNegativeTTL()
+	}
+	isText := utf8.ValidString(put.ContentType)
+	for name, value := range put.Metadata {
+		isText = isText && utf8.ValidString(name) && utf8.ValidString(value)
+	}
+	if !isText {
+		return refused("BAD_VALUE", "the content type or the metadata is not UTF-8; encode such bytes, for example in base64")
 	}
 	return nil
 }

@@ -1,0 +1,49 @@
+// Which fields of a struct take part in its JSON.
+
+package rejoin
+
+import (
+	"encoding"
+	"encoding/json"
+	"reflect"
+	"sync"
+)
+
+type structShape struct {
+	// The exported fields, with those of embedded structs in their place.
+	fields []reflect.StructField
+	// The type decodes itself, so any of its fields may hold a part of the document.
+	isCustom bool
+}
+
+// By reflect.Type, so it is bounded by the program's types.
+var structShapes sync.Map
+
+func shapeOf(structType reflect.Type) *structShape {
+	if known, isKnown := structShapes.Load(structType); isKnown {
+		return known.(*structShape)
+	}
+	pointer := reflect.PointerTo(structType)
+	shape := &structShape{
+		isCustom: pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()),
+	}
+	for index := range structType.NumField() {
+		switch field := structType.Field(index); {
+		case field.Tag.Get("json") == "-" && !shape.isCustom:
+		case field.Anonymous && field.Type.Kind() == reflect.Struct && !shapeOf(field.Type).isOpaque():
+			for _, promoted := range shapeOf(field.Type).fields {
+				promoted.Index = append([]int{index}, promoted.Index...)
+				shape.fields = append(shape.fields, promoted)
+			}
+		case field.IsExported():
+			shape.fields = append(shape.fields, field)
+		}
+	}
+	structShapes.Store(structType, shape)
+	return shape
+}
+
+// isOpaque holds for a type such as time.Time, which can only be copied and encoded as a whole.
+func (s *structShape) isOpaque() bool {
+	return s.isCustom && len(s.fields) == 0
+}
