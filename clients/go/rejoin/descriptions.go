@@ -32,6 +32,7 @@ type description struct {
 	isPerZone        bool
 	isKnown          bool
 	mergesEdits      bool
+	layout           layout
 	usesWriteTokens  bool
 	// In the cluster, or in each zone.
 	replicas int
@@ -125,6 +126,7 @@ func (b *Bucket) describe(ctx context.Context) description {
 		isPerZone:       properties.GetReplicasPerZone() > 0,
 		isKnown:         err == nil,
 		mergesEdits:     properties.GetEdits(),
+		layout:          parseLayout(reply.GetBucket().GetLayout()),
 		usesWriteTokens: reply.GetBucket().GetUsesWriteTokens(),
 		replicas:        int(cmp.Or(properties.GetReplicasPerZone(), properties.GetN())),
 		w:               properties.GetW(),

@@ -3,6 +3,7 @@
 package rejoin
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -30,6 +31,30 @@ func TestWhatAStructRoundsDropsOrAddsIsNoChange(t *testing.T) {
 	read, err := bucket.Get(ctx, "k")
 	must(t, err)
 	expect(t, `{"Items":[`+first+`,{"Price":2}],"Other":1,"Set":1}`)(string(read.Values[0].Data), nil)
+}
+
+func TestSettlingKeepsWhatTheTypeLacks(t *testing.T) {
+	type known struct{ Size int }
+	ctx, _, bucket := newBucket(t, &rejoinpb.Properties{Edits: proto.Bool(true), W: proto.Uint32(3)})
+	_, err := bucket.Put(ctx, "k", []byte(`{"Size":0,"id":9007199254740993}`))
+	must(t, err)
+	var documents [2]*Document[known]
+	for index := range documents {
+		documents[index], err = OpenAs[known](ctx, bucket, "k")
+		must(t, err)
+	}
+	for index, document := range documents {
+		document.Value.Size = index + 1
+		must(t, document.Save(ctx))
+	}
+	first := documents[0]
+	must(t, first.Reload(ctx))
+	expect(t, "[{2} {1}]")(first.Siblings, nil)
+	first.Value = first.Siblings[1]
+	must(t, first.Settle(ctx))
+	read, err := bucket.Get(ctx, "k")
+	must(t, err)
+	expect(t, `{"Size":1,"id":9007199254740993} 1`)(fmt.Sprintf("%s %d", read.Values[0].Data, len(read.Values)), nil)
 }
 
 func TestAnUpdateWorksWithAWrongDescription(t *testing.T) {

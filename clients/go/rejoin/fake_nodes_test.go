@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
@@ -84,7 +85,7 @@ func (n *fakeNode) serve(_ any, stream grpc.ServerStream) error {
 	behaviour := n.behaviour
 	n.mutex.Unlock()
 	if behaviour != nil {
-		if err := behaviour(stream.Context(), method); err != nil {
+		if err := behaviour(context.WithValue(stream.Context(), requestKey{}, first), method); err != nil {
 			return err
 		}
 	}
@@ -103,6 +104,13 @@ func (n *fakeNode) serve(_ any, stream grpc.ServerStream) error {
 		return freeze(stream.Context(), method)
 	}
 	return stream.SendMsg(&emptypb.Empty{})
+}
+
+type requestKey struct{}
+
+// decodeRequest gives a behaviour the request that it runs for.
+func decodeRequest(ctx context.Context, request proto.Message) error {
+	return proto.Unmarshal(ctx.Value(requestKey{}).(proto.Message).ProtoReflect().GetUnknown(), request)
 }
 
 func (n *fakeNode) behave(behaviour func(ctx context.Context, method string) error) {

@@ -47,3 +47,8 @@ func shapeOf(structType reflect.Type) *structShape {
 func (s *structShape) isOpaque() bool {
 	return s.isCustom && len(s.fields) == 0
 }
+
+// isStruct holds for a struct that is not opaque.
+func isStruct(value reflect.Value) bool {
+	return value.Kind() == reflect.Struct && !shapeOf(value.Type()).isOpaque()
+}

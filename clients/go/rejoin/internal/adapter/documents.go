@@ -25,6 +25,9 @@ func open(bucket *rejoin.Bucket, r request) reply {
 
 func edit(r request) reply {
 	stored, _ := documents.Load(r.Document)
+	if typed, isModel := stored.(*openModel); isModel {
+		return typed.edit(r)
+	}
 	d := stored.(*document)
 	maps.Copy(d.Value, r.Set)
 	for _, name := range r.Remove {
@@ -55,6 +58,6 @@ func plusOneIn(field string) rejoin.ChangeFunc {
 	}
 }
 
-func ofDocument(d *document) reply {
+func ofDocument[T any](d *rejoin.Document[T]) reply {
 	return reply{"view": d.Value, "siblings": len(d.Siblings), "warned": len(d.Warnings) > 0}
 }

@@ -61,6 +61,11 @@ type request struct {
 	Exact, Raw, Reverse                                       bool
 	Document, Field                                           string
 	Set                                                       map[string]any
+	Model                                                     bool
+	Kept                                                      bool
+	Steps                                                     [][]json.RawMessage
+	Dump                                                      string
+	IfAbsent                                                  bool `json:"if_absent"`
 	Remove                                                    []string
 	Edits, Pipelining                                         *bool
 	Limit                                                     uint32
@@ -136,6 +141,9 @@ func serve(r request) reply {
 		if r.Resolver != "" {
 			properties.Resolver = &rejoinpb.Binding{Plugin: r.Resolver}
 		}
+		if r.IfAbsent {
+			return outcome(reply{}, client.EnsureBucket(ctx, r.Bucket, properties))
+		}
 		return outcome(reply{}, client.CreateBucket(ctx, r.Bucket, properties))
 	case r.Op == "push_plugin":
 		wasm, err := os.ReadFile(r.File)
@@ -179,7 +187,14 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 	case "apply":
 		return ofApplied(bucket.Apply(ctx, string(r.Key), []byte(r.Operation), writeOptions(r)...))
 	case "open":
+		if r.Model {
+			opened, err := rejoin.OpenAs[*model](ctx, bucket, string(r.Key))
+			return keepModel(r.Document, opened, err)
+		}
 		return open(bucket, r)
+	case "restore":
+		restored, err := rejoin.RestoreAs[*model](bucket, []byte(r.Dump))
+		return keepModel(r.Document, restored, err)
 	case "count_field":
 		return ofWritten(bucket.Update(ctx, string(r.Key), plusOneIn(r.Field), nil))
 	case "count":

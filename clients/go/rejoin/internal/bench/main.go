@@ -1,6 +1,7 @@
 //go:build unix
 
-// Bench prints the client's CPU time per get, without and with pipelining. `check --bench` runs it.
+// Bench prints the client's CPU time per get, without and with pipelining, and what open documents cost.
+// `check --bench` runs it.
 package main
 
 import (
@@ -46,6 +47,7 @@ func main() {
 		slices.Sort(sorted)
 		fmt.Printf("%s: %d us per get (%d to %d)\n", name, sorted[rounds/2], sorted[0], sorted[rounds-1])
 	}
+	measureDocuments(shared)
 }
 
 func cpuUsPerGet(bucket *rejoin.Bucket) int64 {

@@ -1,0 +1,157 @@
+// Carries an application's changes over to the stored document.
+//
+// A type changes a document just by reading and writing it: it drops fields, adds defaults, respells times and rounds
+// numbers. So three texts take part: stored, seen (stored after decoding and encoding) and edited (seen with the changes).
+//
+// Invariant: wherever edited equals seen, the result has what is stored.
+
+package rejoin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// patch returns the "to" of a save whose "from" is stored. It fails with UNCLEAR_EDIT.
+func patch(stored, seen, edited jsonText, l layout, path string) (jsonText, error) {
+	if edited == null && seen.isArray() && l.isList() {
+		edited = "[]" // A nil slice has lost its members, and is still a list.
+	}
+	switch {
+	case seen == edited:
+		return stored, nil
+	case stored == seen && !l.hasParts():
+		return edited, nil
+	case edited.isObject() && seen.isObject() && (stored.isObject() || stored.isNothing()),
+		edited.isObject() && seen.isNothing() && stored.isObject():
+		return patchObject(stored, seen, edited, l, path)
+	case edited.isArray() && (seen.isArray() || seen.isNothing()) && stored.isArray():
+		return patchArray(stored.items(), seen.items(), edited.items(), l, path)
+	}
+	return edited, nil
+}
+
+func patchObject(stored, seen, edited jsonText, l layout, path string) (jsonText, error) {
+	members, before, after := stored.members(), seen.members(), edited.members()
+	seenValues, editedValues := valuesByName(before), valuesByName(after)
+	exact, folded := make(map[string]int, len(members)), map[string]int{}
+	for index, member := range members {
+		exact[member.name] = index
+		// A struct reads such a member into the field whose name differs only in case.
+		if seenValues[member.name] == absent && editedValues[member.name] == absent {
+			folded[strings.ToLower(member.name)] = index
+		}
+	}
+	for _, member := range before {
+		if editedValues[member.name] == absent {
+			after = append(after, jsonMember{member.name, member.label, absent})
+		}
+	}
+	for _, member := range after {
+		if member.value == seenValues[member.name] {
+			continue
+		}
+		index, isStored := exact[member.name]
+		if !isStored {
+			index, isStored = folded[strings.ToLower(member.name)]
+		}
+		if !isStored {
+			index, members = len(members), append(members, jsonMember{member.name, member.label, absent})
+		}
+		target := &members[index]
+		var err error
+		target.value, err = patch(target.value, seenValues[member.name], member.value, l.field(target.name), path+"."+target.name)
+		if err != nil {
+			return absent, err
+		}
+	}
+	if patched := objectOf(members); patched != "{}" || stored.isObject() {
+		return patched, nil
+	}
+	return stored, nil
+}
+
+func valuesByName(members []jsonMember) map[string]jsonText {
+	values := make(map[string]jsonText, len(members))
+	for _, member := range members {
+		values[member.name] = member.value
+	}
+	return values
+}
+
+func patchArray(stored, seen, edited []jsonText, l layout, path string) (jsonText, error) {
+	pairs := pairItems(seen, edited, func(one, other jsonText) bool { return one == other }, func(item jsonText) jsonText { return item }, l)
+	if slices.Equal(pairs.openBefore, pairs.openAfter) {
+		pairs.pairByPosition()
+	}
+	// The seen items that were removed or changed, or all of them if the order has changed.
+	isTouched := slices.Repeat([]bool{true}, len(seen))
+	isInOrder := slices.IsSorted(slices.DeleteFunc(slices.Clone(pairs.sources), func(source int) bool { return source == unpaired }))
+	for index, source := range pairs.sources {
+		if source != unpaired && isInOrder && seen[source] == edited[index] {
+			isTouched[source] = false
+		}
+	}
+	origins, isClear := findOrigins(stored, seen, isTouched, l)
+	// An item that may have become one of the new ones must have nothing that only its stored form has.
+	mayBeChanged := slices.ContainsFunc(pairs.openAfter, func(index int) bool { return edited[index].isContainer() })
+	isAltered := func(index int) bool {
+		return origins[index] != unpaired && seen[index].isContainer() && stored[origins[index]].canonical() != seen[index].canonical()
+	}
+	if !isClear || mayBeChanged && slices.ContainsFunc(pairs.openBefore, isAltered) {
+		return absent, refused("UNCLEAR_EDIT", fmt.Sprintf(
+			"it is unclear which stored items of %s were changed; save one change at a time, or declare the array with byId", path))
+	}
+	items, places := make([]jsonText, len(edited)), make([]int, len(edited))
+	for index, source := range pairs.sources {
+		items[index], places[index] = edited[index], unpaired
+		switch {
+		case source == unpaired:
+		case origins[source] != unpaired && seen[source] == edited[index]:
+			items[index], places[index] = stored[origins[source]], origins[source]
+		case origins[source] != unpaired:
+			var err error
+			places[index] = origins[source]
+			items[index], err = patch(stored[places[index]], seen[source], edited[index], l.items(), fmt.Sprintf("%s[%d]", path, index))
+			if err != nil {
+				return absent, err
+			}
+		case seen[source] == edited[index]:
+			items[index] = absent // The type has made it up, or it stays among the items that were not seen.
+		}
+	}
+	unseen := slices.Clone(stored)
+	for _, origin := range origins {
+		if origin != unpaired {
+			unseen[origin] = absent
+		}
+	}
+	return arrange(unseen, items, places, isInOrder), nil
+}
+
+// arrange puts items among the unseen ones. An item without a place follows its predecessor, or comes last if it was
+// appended. Unless the application has kept the order, its items take their places in its own order.
+func arrange(unseen, items []jsonText, places []int, isInOrder bool) jsonText {
+	taken := slices.DeleteFunc(slices.Clone(places), func(place int) bool { return place == unpaired })
+	if !isInOrder {
+		slices.Sort(taken)
+	}
+	// Place n is run n+1, so that there is a run before the first place and one after the last.
+	runs, run := make([][]jsonText, len(unseen)+2), 0
+	for place := range unseen {
+		runs[place+1] = unseen[place : place+1 : place+1]
+	}
+	for index, item := range items {
+		switch {
+		case places[index] != unpaired:
+			run, taken = taken[0]+1, taken[1:]
+			runs[run][0] = item
+		case len(taken) == 0:
+			runs[len(runs)-1] = append(runs[len(runs)-1], item)
+		default:
+			runs[run] = append(runs[run], item)
+		}
+	}
+	return arrayOf(slices.Concat(runs...))
+}
