@@ -133,7 +133,7 @@ func (f *fakeTokens) replyOf(method string, index uint64, err error) proto.Messa
 	if failed.reason == "" {
 		return nil
 	}
-	item := &rejoinpb.ItemError{Code: int32(failed.code), Reason: failed.reason, Outcome: failed.outcome, WriteToken: failed.writeToken}
+	item := &rejoinpb.ItemError{Code: int32(failed.code), Reason: failed.reason, Outcome: failed.outcome, WriteToken: failed.writeToken, Retry: failed.retry}
 	return map[string]proto.Message{
 		"BatchPut":   &rejoinpb.BatchPutResponse{Index: index, Outcome: &rejoinpb.BatchPutResponse_Error{Error: item}},
 		"BatchApply": &rejoinpb.BatchApplyResponse{Index: index, Outcome: &rejoinpb.BatchApplyResponse_Error{Error: item}},
@@ -205,6 +205,10 @@ func broken(fakeWrite) error {
 
 func failing(code codes.Code, reason, outcome, token string) answer {
 	info := &errdetails.ErrorInfo{Domain: "rejoin", Reason: reason, Metadata: map[string]string{"outcome": outcome, "write_token": token}}
+	// The hint of the others follows from their code.
+	if reason == tokenUnusable || reason == "FIRST_PRIMARY_UNREACHABLE" {
+		info.Metadata["retry"] = retryLater
+	}
 	detailed, _ := status.New(code, "why").WithDetails(info)
 	return func(fakeWrite) error { return detailed.Err() }
 }

@@ -181,7 +181,11 @@ func TestTheProbeOfANodeThatServesNothingIsPutOffLongerEachTime(t *testing.T) {
 func TestANodeWithoutAQuorumIsDoubtedAndAnOverloadedOneIsNot(t *testing.T) {
 	for reason, isDoubted := range map[string]bool{"NOT_STORED": true, "TOO_FEW_REPLICAS": true, overloaded: false} {
 		client, _ := scriptedClient(t)
-		c, refusal := client.cluster, errorOf(failedWith(t, codes.Unavailable, "rejoin", reason, "not-stored"), writes)
+		code := codes.Unavailable
+		if reason == overloaded {
+			code = codes.ResourceExhausted
+		}
+		c, refusal := client.cluster, errorOf(failedWith(t, code, "rejoin", reason, "not-stored"), writes)
 		c.onOutcome(context.Background(), c.seeds[0].link.Load(), refusal)
 		if c.seeds[0].liveness.isDoubted.Load() != isDoubted || c.retries.overloadedAt.IsZero() != isDoubted {
 			t.Errorf("after %s the node is doubted: %t", reason, !isDoubted)
