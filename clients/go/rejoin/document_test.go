@@ -4,6 +4,8 @@ package rejoin
 
 import (
 	"fmt"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -55,6 +57,54 @@ func TestSettlingKeepsWhatTheTypeLacks(t *testing.T) {
 	read, err := bucket.Get(ctx, "k")
 	must(t, err)
 	expect(t, `{"Size":1,"id":9007199254740993} 1`)(fmt.Sprintf("%s %d", read.Values[0].Data, len(read.Values)), nil)
+}
+
+func TestANilSliceMergesAsAnEmptyList(t *testing.T) {
+	type list struct {
+		Title string     `json:"title"`
+		Items []formItem `json:"items"`
+	}
+	ctx, client, plain := newBucket(t, nil)
+	source, err := os.ReadFile("../../conformance/documents.js")
+	must(t, err)
+	plugin, err := client.PushScript(ctx, "documents.js", source)
+	must(t, err)
+	bucket := client.Bucket(plain.name + "-lists")
+	must(t, client.CreateBucket(ctx, bucket.name, &rejoinpb.Properties{
+		Edits: proto.Bool(true), W: proto.Uint32(3), Resolver: &rejoinpb.Binding{Plugin: plugin.Digest},
+	}))
+	// concurrently returns the ids that the last writer is shown.
+	concurrently := func(key string, changes ...func(*list)) (ids []int, err error) {
+		documents := make([]*Document[list], len(changes))
+		for index := range documents {
+			documents[index], err = OpenAs[list](ctx, bucket, key)
+			must(t, err)
+		}
+		for index, document := range documents {
+			changes[index](&document.Value)
+			must(t, document.Save(ctx))
+		}
+		for _, item := range documents[len(documents)-1].Value.Items {
+			ids = append(ids, item.ID)
+		}
+		slices.Sort(ids)
+		return ids, nil
+	}
+	add := func(id int) func(*list) {
+		return func(value *list) { value.Items = append(value.Items, formItem{ID: id}) }
+	}
+	retitle, empty := func(value *list) { value.Title = "t" }, func(value *list) { value.Items = nil }
+	expect(t, "[1 2]")(concurrently("new", add(1), add(2), retitle))
+	expect(t, "[3]")(concurrently("new", add(3), empty))
+	expect(t, "[]")(concurrently("old", retitle))
+	expect(t, "[1 2]")(concurrently("old", add(1), add(2)))
+
+	deleted, err := OpenAs[list](ctx, bucket, "old")
+	must(t, err)
+	must(t, deleted.Delete(ctx))
+	add(4)(&deleted.Value)
+	must(t, deleted.Save(ctx))
+	expect(t, "[4]")(concurrently("old", retitle))
 }
 
 func TestAnUpdateWorksWithAWrongDescription(t *testing.T) {

@@ -20,12 +20,14 @@ func TestAnUnlawfulScriptIsPushedWithWarningsAndBoundOnlyOnRequest(t *testing.T)
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
 
-	source, err := os.ReadFile("../../conformance/append.js")
-	must(t, err)
-	plugin, err := client.PushScript(ctx, "append.js", source)
+	const source = `
+		export const examples = [{ items: [1] }, { items: [2] }];
+		export const upgrade = (value) => value;
+		export const merge = (a, b) => ({ items: [...a.items, ...b.items] });`
+	plugin, err := client.PushScript(ctx, "append.js", []byte(source))
 	must(t, err)
 	expect(t, "[append 1.0.0 0]")([]any{plugin.Name, plugin.Version, plugin.LawCheck.Grade}, nil)
-	if !regexp.MustCompile("WARN rejoin: the export `cases` is not checked.* plugin=append").MatchString(logged.String()) {
+	if !regexp.MustCompile("WARN rejoin: `upgrade` changes none of the examples.* plugin=append").MatchString(logged.String()) {
 		t.Errorf("the log has no warning about the push: %q", logged.String())
 	}
 
