@@ -19,8 +19,8 @@ import (
 // one goroutine at a time.
 type Document[T any] struct {
 	// Value has the type's defaults for a missing key. A save or a reload updates it in place, so maps and pointers
-	// that you have kept stay current. A copy of a struct does not, nor does a slice whose length has changed: a save
-	// in which such a copy would undo another writer's edit is refused with STALE_VALUE.
+	// to structs stay current. A copy of a struct does not, nor does a slice whose length has changed: a save in which
+	// such a copy would undo another writer's edit is refused with STALE_VALUE.
 	Value T
 	// Siblings is empty, unless a field has concurrent values that no rule decides. Value then starts as the first.
 	Siblings []T

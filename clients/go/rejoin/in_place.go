@@ -36,6 +36,11 @@ func (m merger) merge(target, fresh reflect.Value, at place, l layout) {
 		held := shallowCopy(target.Elem())
 		m.merge(held, fresh.Elem(), at, l)
 		target.Set(held)
+	// An optional scalar may point to a variable of the program, such as a shared true, so it is never written to.
+	case kind == reflect.Pointer && !fresh.IsNil() && !target.IsNil() && !isReference(target.Elem()) && !isStruct(target.Elem()):
+		if !isSame(target.Elem(), fresh.Elem()) {
+			target.Set(fresh)
+		}
 	case kind == reflect.Pointer && !fresh.IsNil() && m.claim(target):
 		m.merge(target.Elem(), fresh.Elem(), place{holder: target.Elem(), name: at.name}, l)
 	case kind == reflect.Map && m.claim(target):
@@ -52,6 +57,7 @@ func (m merger) merge(target, fresh reflect.Value, at place, l layout) {
 		}
 	case isStruct(target):
 		m.mergeStruct(target, fresh, at, l)
+	case kind == reflect.String && target.Equal(fresh): // Copies of its struct are recognised by its address.
 	default:
 		target.Set(fresh)
 	}

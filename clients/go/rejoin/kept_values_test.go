@@ -78,6 +78,13 @@ func TestKeptPointersAndSlicesStayCurrent(t *testing.T) {
 	expect(t, "5")(kept.cache, nil)
 }
 
+func TestAMergeLeavesTheVariableBehindAnOptionalFieldAlone(t *testing.T) {
+	d, yes := shown[struct{ Done *bool }](t, `{}`), true
+	d.Value.Done = &yes
+	savedAs(t, d, `{"Done":false}`)
+	expect(t, "[true false]")([]bool{yes, *d.Value.Done}, nil)
+}
+
 func TestAStaleCopyIsRefusedAndADeliberateUndoIsNot(t *testing.T) {
 	const milk = `{"id":1,"Name":"milk"}`
 	const stored = `{"Title":"t","Address":{"City":"Oslo"},"Items":[` + milk + `]}`
@@ -109,6 +116,7 @@ func TestAStaleCopyIsRefusedAndADeliberateUndoIsNot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := shown[form](t, stored)
 			kept, item := d.Value, d.Value.Items[0]
+			savedAs(t, d, stored)
 			savedAs(t, d, c.merged)
 			must(t, d.show(newBase(nil, []byte(c.merged)), true))
 			c.change(&d.Value, kept, item)

@@ -156,12 +156,14 @@ type tracer struct {
 }
 
 func (t *tracer) onStruct(at place, before, now reflect.Value) {
-	found := t.visit(at, now.Type(), !t.discards && !isSame(before, now), func() version { return version{value: before} })
+	isChanged := !t.discards && !isSame(before, now)
+	found := t.visit(at, now.Type(), isChanged, func() version { return version{value: before} })
 	if found == nil {
 		return
 	}
 	for _, field := range shapeOf(now.Type()).fields {
-		if value := now.FieldByIndex(field.Index); value.Kind() == reflect.String {
+		value := now.FieldByIndex(field.Index)
+		if value.Kind() == reflect.String && (isChanged || !sharesMemory(value, found.shown.FieldByIndex(field.Index))) {
 			value.SetString(strings.Clone(value.String()))
 		}
 	}
