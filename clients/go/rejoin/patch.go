@@ -99,7 +99,7 @@ func patchArray(stored, seen, edited []jsonText, l layout, path string) (jsonTex
 	isAltered := func(index int) bool {
 		return origins[index] != unpaired && seen[index].isContainer() && stored[origins[index]].canonical() != seen[index].canonical()
 	}
-	if !isClear || mayBeChanged && slices.ContainsFunc(pairs.openBefore, isAltered) {
+	if !isClear || removesTwin(stored, seen, pairs.sources, origins) || mayBeChanged && slices.ContainsFunc(pairs.openBefore, isAltered) {
 		return absent, refused("UNCLEAR_EDIT", fmt.Sprintf(
 			"it is unclear which stored items of %s were changed; save one change at a time, or declare the array with byId", path))
 	}
@@ -128,6 +128,27 @@ func patchArray(stored, seen, edited []jsonText, l layout, path string) (jsonTex
 		}
 	}
 	return arrange(unseen, items, places, isInOrder), nil
+}
+
+// removesTwin says that a removed item looks like a kept one to the type, although they are stored differently.
+func removesTwin(stored, seen []jsonText, sources, origins []int) bool {
+	isKept, removed := make([]bool, len(seen)), map[jsonText]jsonText{}
+	for _, source := range sources {
+		if source != unpaired {
+			isKept[source] = true
+		}
+	}
+	for index, origin := range origins {
+		if !isKept[index] && origin != unpaired {
+			removed[seen[index]] = stored[origin].canonical()
+		}
+	}
+	for index, origin := range origins {
+		if twin, has := removed[seen[index]]; has && isKept[index] && origin != unpaired && twin != stored[origin].canonical() {
+			return true
+		}
+	}
+	return false
 }
 
 // arrange puts items among the unseen ones. An item without a place follows its predecessor, or comes last if it was

@@ -37,6 +37,7 @@ func TestAPatchChangesOnlyWhatWasEdited(t *testing.T) {
 		"replacement by id":     {byID, items, itemsSeen, `[{"id":1},{"id":3}]`, `[{"id":1,"u":1},{"id":3}]`},
 		"replacement in a set":  {set, log, logSeen, `[{"t":"a"},{"t":"c"}]`, `[{"t":"a","u":1},{"t":"c"}]`},
 		"one of two alike":      {"", `[{"t":"a","u":1},{"t":"a","u":2}]`, `[{"t":"a"},{"t":"a"}]`, `[{"t":"b"},{"t":"a"}]`, `[{"t":"b","u":1},{"t":"a","u":2}]`},
+		"removal of such a one": {"", `[{"t":"a","u":1},{"t":"a","u":2}]`, `[{"t":"a"},{"t":"a"}]`, `[{"t":"a"}]`, "UNCLEAR_EDIT"},
 		"filtered":              {"", `[1,"x",2]`, `[1,2]`, `[2,3]`, `["x",2,3]`},
 		"rewritten":             {"", `["A","B"]`, `["a","b"]`, `["b"]`, `["B"]`},
 		"sorted 64-bit ids":     {set, `[9007199254740993,9007199254740992]`, `[9007199254740992,9007199254740993]`, `[9007199254740993]`, `[9007199254740993]`},
