@@ -25,8 +25,6 @@ import type { Stamp, Write } from "./write-state.js";
 /** The longest wait for a connection. */
 const CONNECT_MS_MAX = 2_000;
 const OUTCOME_UNKNOWN = "OUTCOME_UNKNOWN";
-/** The answers of a node that cannot serve for now. */
-const SICK_REASONS = ["NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", OUTCOME_UNKNOWN];
 /** Added to the waiting time of a write, so that its copies do not starve each other on a slow link. */
 const WRITE_MS_PER_BYTE = 2 / 1_000;
 const COPIES_HEADER = "rejoin-copies";
@@ -344,8 +342,8 @@ export class Call<T> {
     return this.#until(() => this.#inFlight() === 0 || this.#areWritesOver(), limitMs);
   }
 
-  #onAnswer({ peer, sentAt, copies, isRepeatable }: Flight, link: Link, reason = ""): void {
-    peer.onAnswer(SICK_REASONS.includes(reason), { isLate: isRepeatable && reason === OUTCOME_UNKNOWN });
+  #onAnswer({ peer, sentAt, copies, isRepeatable }: Flight, link: Link, reason = "", isSick = false): void {
+    peer.onAnswer(isSick, { isLate: isRepeatable && reason === OUTCOME_UNKNOWN });
     if (reason === OVERLOADED) this.#fleet.retries.onOverloaded();
     if (this.#plan.longPoll) return;
     link.answeredAt = performance.now();
@@ -358,14 +356,14 @@ export class Call<T> {
 
   #onFailure(flight: Flight, link: Link, cause: unknown): void {
     const { signal } = this.#plan;
-    const { error, mayRetry, isNodeDown } = this.#judge(flight, cause);
+    const { error, mayRetry, isNodeDown, isNodeSick } = this.#judge(flight, cause);
     flight.error = error;
     this.#lastFailed = flight;
     if (signal?.aborted) {
       this.#outcome ??= { error: error.outcome === "unknown" ? error : signal.reason };
       return;
     }
-    if (!isNodeDown) this.#onAnswer(flight, link, error.reason);
+    if (!isNodeDown) this.#onAnswer(flight, link, error.reason, isNodeSick);
     else if (error.reason === WRONG_CLUSTER) this.#fleet.onForeign(link.channel.url);
     // The end of a connection that has been replaced says nothing about the node.
     else if (link.channel === flight.peer.channel) flight.peer.doubt();

@@ -188,8 +188,8 @@ async function* repliesOf<Response>(
   }
 }
 
-function statusOfItem({ code, message, reason, outcome, writeToken }: ItemError): NodeStatus {
-  const metadata = { outcome, ...(writeToken && { write_token: writeToken }) };
+function statusOfItem({ code, message, reason, outcome, retry, writeToken }: ItemError): NodeStatus {
+  const metadata = { outcome, ...(retry && { retry }), ...(writeToken && { write_token: writeToken }) };
   return new NodeStatus(message, { code: code as Code, reason, metadata });
 }
 

@@ -23,6 +23,7 @@ interface ProblemJson {
   reason: string;
   detail: string;
   outcome?: string;
+  retry?: string;
   metadata?: Record<string, string>;
 }
 
@@ -161,8 +162,12 @@ export function decodeApplyReplies(body: string) {
   );
 }
 
-export function decodeProblem({ code, reason, detail, outcome = "", metadata }: ProblemJson): NodeStatus {
-  return new NodeStatus(detail, { code: Code[code] ?? Code.Unknown, reason, metadata: { ...metadata, outcome } });
+export function decodeProblem({ code, reason, detail, outcome = "", retry, metadata }: ProblemJson): NodeStatus {
+  return new NodeStatus(detail, {
+    code: Code[code] ?? Code.Unknown,
+    reason,
+    metadata: { ...metadata, outcome, ...(retry && { retry }) },
+  });
 }
 
 async function* decodeReplies<Json, Response>(

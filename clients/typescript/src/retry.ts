@@ -16,8 +16,6 @@ const BACKOFF_MS = 10;
 const BACKOFF_MS_MAX = 500;
 
 export const OVERLOADED = "OVERLOADED";
-const TRANSIENT_CODES = [Code.Unavailable, Code.DeadlineExceeded];
-const TRANSIENT_REASONS = [OVERLOADED, "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"];
 /** Other nodes may know the bucket, if it is new or this node has just started. */
 export const NO_SUCH_BUCKET = "NO_SUCH_BUCKET";
 /** The node belongs to another cluster than the client's. */
@@ -35,6 +33,8 @@ export interface Verdict {
   mayRetry: boolean;
   /** The node gave no answer of its own, or belongs to another cluster. */
   isNodeDown: boolean;
+  /** The node has answered that it cannot serve for now, and that another may. */
+  isNodeSick?: boolean;
 }
 
 /** An error as a node reports it, in a gRPC status, an item of a batch or an HTTP problem. */
@@ -90,21 +90,29 @@ export function decodeDetails(status: Uint8Array): ConnectError["details"] {
 }
 
 function judgeStatus(status: NodeStatus, effect: Effect | "read", node: string): Verdict {
-  const { code, reason, metadata } = status.info;
+  const { reason, metadata } = status.info;
   const details = { message: status.message, reason, metadata, node };
+  const retry = metadata.retry || impliedRetry(status);
+  const isNodeSick = retry === "elsewhere";
   if (effect === "write" && metadata.outcome !== "not-stored") {
-    return { error: new UnknownOutcomeError(details), mayRetry: false, isNodeDown: false };
+    return { error: new UnknownOutcomeError(details), mayRetry: false, isNodeDown: false, isNodeSick };
   }
-  const isNodeBroken = code === Code.Internal && metadata.outcome !== "not-stored";
-  if (isNodeBroken || TRANSIENT_CODES.includes(code) || TRANSIENT_REASONS.includes(reason)) {
+  if (isNodeSick || retry === "later") {
     // The caller has asked to hear of an unreachable first primary, not to wait for it.
     return {
       error: new UnavailableError(details),
       mayRetry: reason !== "FIRST_PRIMARY_UNREACHABLE",
       isNodeDown: reason === WRONG_CLUSTER,
+      isNodeSick,
     };
   }
   return { error: new RefusedError(details), mayRetry: reason === NO_SUCH_BUCKET, isNodeDown: false };
+}
+
+/** A node of 0.5.0 sends no `retry`. */
+function impliedRetry({ info: { code, reason } }: NodeStatus): string {
+  if (code === Code.Unavailable || code === Code.Internal) return "elsewhere";
+  return code === Code.DeadlineExceeded || reason === OVERLOADED ? "later" : "no";
 }
 
 /** REFUSED_STREAM is no proof: HAProxy also sends it when it loses a node that has received the request. */

@@ -104,7 +104,7 @@ export class Write {
     if (fate === "spent") this.#forgetAttempts();
     if (error instanceof UnknownOutcomeError) this.#unknown = error;
     this.#skipsToken = this.isSettled && this.hasToken && error.reason === TOKEN_UNUSABLE;
-    this.#isOver = this.isSettled ? !mayRetry : !this.hasToken;
+    this.#isOver = this.isSettled ? !mayRetry && !this.#skipsToken : !this.hasToken;
     return verdict;
   }
 

@@ -36,7 +36,9 @@ function simulate(t: TestContext) {
         world.sent.push(channel.url);
         await exchange(channel, world.delayMs(), attempt);
         const reason = world.refusals.get(channel.url);
-        if (reason) throw new NodeStatus("", { code: Code.Unavailable, reason, metadata: { outcome: "not-stored" } });
+        const retry = reason === "DISK_FULL" || reason === "OVERLOADED" ? "later" : "elsewhere";
+        if (reason)
+          throw new NodeStatus("", { code: Code.Unavailable, reason, metadata: { outcome: "not-stored", retry } });
         return channel.url;
       }),
     async repeat(count: number, plan: CallPlan): Promise<string[]> {

@@ -14,7 +14,7 @@ const UNUSED = { outcome: "unknown", write_token: "unused" };
 const SPENT = { write_token: "spent" };
 const UNUSABLE = failure("TOKEN_UNUSABLE");
 const UNUSABLE_UNUSED = failure("TOKEN_UNUSABLE", UNUSED);
-const FULL = failure("DISK_FULL");
+const FULL = failure("DISK_FULL", { retry: "later" }, Code.ResourceExhausted);
 const UNKNOWN = failure("OUTCOME_UNKNOWN", { outcome: "unknown" });
 const refusal = (metadata = {}) => failure("CONDITION_FAILED", metadata, Code.FailedPrecondition);
 const slow = (answer: Answer) => ({ afterMs: 400, answer });
