@@ -10,11 +10,11 @@ import type { ApplyRequest, ApplyResponse } from "./gen/rejoin/v1/kv_pb.js";
 import { type Deadline, type Nodes, sleep } from "./nodes.js";
 import { ATTEMPTS_MAX, backoffMs } from "./retry.js";
 import { issueFor, sendWrite } from "./send-write.js";
-import { type Key, textOrBytes } from "./values.js";
+import { textOrBytes } from "./values.js";
 import { Write } from "./write-state.js";
 
 /** Text, so that it can travel in JSON or as an `Idempotency-Key`. */
-export function randomRequestId(): Key {
+export function randomRequestId(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 

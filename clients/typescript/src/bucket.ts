@@ -8,21 +8,26 @@ import { randomRequestId, sendOperation } from "./apply.js";
 import { type Batch, type BatchResult, runBatch, sizeOf } from "./batch.js";
 import { type ChangePage, type ChangesOptions, changePages } from "./changes.js";
 import type { Attempt, Channel } from "./channel.js";
-import { bytes, type Codec } from "./codec.js";
+import { type Codec, isJsonCodec, snapshotOf, text } from "./codec.js";
 import { Descriptions, routeOf } from "./descriptions.js";
-import { OpenDocument } from "./document.js";
+import { type DocumentHome, OpenDocument } from "./document.js";
+import { decodeDump } from "./dump.js";
 import { RefusedError, RejoinError, UnknownOutcomeError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import * as known from "./known-options.js";
+import { AUTO, type Layout } from "./layout.js";
 import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
+import { Digits } from "./numbers.js";
+import { Originals } from "./originals.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
-import { Base } from "./save.js";
+import { Base, sendSave } from "./save.js";
 import { issueFor, sendWrite } from "./send-write.js";
 import type { SessionContexts } from "./session.js";
 import { checkOptions } from "./unknown-options.js";
 import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.js";
 import {
   appliedOf,
+  contextOf,
   deletedOf,
   encodeContext,
   encodeKey,
@@ -148,14 +153,14 @@ export interface ApplyOptions extends WriteOptions, OmitValueOption {
   requestId?: Key;
   /** A new time to live; 0 is for ever. Default: the key keeps its expiry. */
   ttlMs?: number;
-  /** What `onlyIf` is to a put; an operation ignores `onlyIf`. */
+  /** What `onlyIf` is to a put. */
   applyIf?: keyof typeof CONDITIONS;
   /** That of a save's `from`, or for `applyIf: "unchanged"`, where the default is the session's latest. */
   context?: Context;
 }
 
 export interface UpdateOptions<T> extends ReadQuorum, WriteOptions, Attributes {
-  /** Fail with `CONDITION_FAILED` when the time is up, instead of putting without a condition. */
+  /** Fail with `CONDITION_FAILED` when the time is up, instead of putting without a condition. Default: true. */
   strict?: boolean;
   /** Makes one value of two or more. Without it, siblings fail the update with the reason `SIBLINGS`. */
   merge?: (siblings: T[]) => T | Promise<T>;
@@ -202,8 +207,8 @@ interface BucketParts<T> {
   nodes: Nodes;
   codec: Codec<T>;
   descriptions?: Descriptions;
+  originals?: Originals;
   session?: SessionContexts;
-  check?: typeof checkOptions;
 }
 
 /** A handle to a bucket. Making one sends nothing. */
@@ -212,34 +217,41 @@ export class Bucket<T> {
   readonly #descriptions: Descriptions;
   readonly #codec: Codec<T>;
   readonly #session: SessionContexts | undefined;
-  readonly #check: typeof checkOptions;
+  readonly #originals: Originals;
 
   /** @internal */
   constructor(
     readonly name: string,
-    { nodes, codec, descriptions = new Descriptions(nodes), session, check = checkOptions }: BucketParts<T>,
+    { nodes, codec, descriptions = new Descriptions(nodes), originals = new Originals(), session }: BucketParts<T>,
   ) {
     this.#nodes = nodes;
     this.#descriptions = descriptions;
     this.#codec = codec;
     this.#session = session;
-    this.#check = check;
+    this.#originals = originals;
   }
 
   /** Reads a key: nothing, one value or siblings, with the context for the write that follows. */
   async get(key: Key, options: GetOptions & RawOption = {}): Promise<Read<T>> {
-    this.#check("get", options, known.GET);
+    checkOptions("get", options, known.GET);
     return this.#read(encodeKey(key), await this.#get(key, options));
   }
 
   #read(key: Uint8Array, response: kv.GetResponse): Read<T> {
     const documents = response.values.map(({ value }) => value);
-    return this.#remember(key, readOf(response, this.#codec), documents);
+    const read = readOf(response, this.#codec);
+    return this.#remember(key, read, documents, () => this.#seenOf(read));
+  }
+
+  /** A codec's defaults may differ each time, so this is taken before the application has the value. */
+  #seenOf(read: Read<T>): string | undefined {
+    const [first] = versionsOf(read);
+    return first && snapshotOf(this.#codec, first.value);
   }
 
   /** Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`. */
   async open(key: Key, options: GetOptions = {}): Promise<OpenDocument<T>> {
-    this.#check("open", options, known.READ);
+    checkOptions("open", options, known.READ);
     const deadline = this.#nodes.deadline(options);
     if (!this.#descriptions.mayMergeEdits(this.name)) this.#descriptions.forget(this.name);
     const { mergesEdits } = await this.#descriptions.get(this.name, deadline);
@@ -248,15 +260,30 @@ export class Bucket<T> {
       const message = `the bucket ${this.name} does not merge edits; use \`update\`, or a bucket created with \`edits\``;
       throw new RefusedError({ reason: "BUCKET_HAS_NO_EDITS", message });
     }
-    // A document has a context of its own, which a session's puts must not use. It checks its options itself.
-    const parts = { nodes: this.#nodes, codec: bytes, descriptions: this.#descriptions, check: () => {} };
-    const bucket = new Bucket(this.name, parts);
-    return new OpenDocument(bucket, key, this.#codec, readOf(response, bytes));
+    return OpenDocument.open(this.#home(), encodeKey(key), readOf(response, text));
+  }
+
+  /** Makes an open document of the string that its `dump` returned. Sends nothing. Refuses with `BAD_DUMP`. */
+  restore(dump: string): OpenDocument<T> {
+    return OpenDocument.restore(this.#home(), decodeDump(this.name, dump));
+  }
+
+  #home(): DocumentHome<T> {
+    return {
+      // A document has a context of its own, which a session's puts must not use.
+      bucket: new Bucket(this.name, { nodes: this.#nodes, codec: text, descriptions: this.#descriptions }),
+      codec: this.#codec,
+      layout: (options) => this.#layout(this.#nodes.deadline(options)),
+    };
+  }
+
+  async #layout(deadline: Deadline): Promise<Layout> {
+    return (await this.#descriptions.get(this.name, deadline)).layout ?? AUTO;
   }
 
   /** @internal The view of a key, if it has a value. */
   async view(key: Key, options: GetOptions): Promise<ReadView<T | undefined>> {
-    this.#check("a handle's get", options, known.READ);
+    checkOptions("a handle's get", options, known.READ);
     const response = await this.#get(key, options);
     if (response.isView || response.values.length === 0) return readViewOf(response, this.#codec);
     const message = `the bucket ${this.name} returned no view: it has no type, or its plugin is not running`;
@@ -265,7 +292,7 @@ export class Bucket<T> {
 
   /** The answer of the bucket's type to a query, instead of the view. A missing key has none. */
   async query(key: Key, query: object | string | Uint8Array, options: GetOptions = {}): Promise<T | undefined> {
-    this.#check("query", options, known.READ);
+    checkOptions("query", options, known.READ);
     const response = await this.#get(key, options, encodeOperation(query));
     return readViewOf(response, this.#codec).view;
   }
@@ -293,11 +320,21 @@ export class Bucket<T> {
    * In a bucket that merges edits, a session saves what has changed since its last get or put of the key.
    */
   async put(key: Key, value: T, options: PutOptions = {}): Promise<Stored<T>> {
-    this.#check("put", options, known.PUT);
+    checkOptions("put", options, known.PUT);
     const request = this.#putRequest({ ...options, key, value });
     const deadline = this.#nodes.deadline(options);
     if (this.#session && (await this.#descriptions.isTyped(this.name, deadline))) throw this.#typedRefusal();
-    return this.#session ? this.#putInSession(request, deadline) : this.#put(request, deadline);
+    return this.#session ? this.#putInSession(request, deadline) : this.#put(this.#withDigits(request), deadline);
+  }
+
+  /** Undoes the rounding of the long numbers that this client has read from the key. */
+  #withDigits(request: kv.PutRequest): kv.PutRequest {
+    if (!isJsonCodec(this.#codec)) return request;
+    const originals = this.#originals.get(this.name, request.key, contextOf(request.context));
+    const digits = new Digits(originals);
+    const json = text.decode(request.value);
+    const restored = originals.length > 0 ? digits.restoreAll(json) : digits.restore(json);
+    return restored === json ? request : { ...request, value: text.encode(restored) };
   }
 
   #putInSession(request: kv.PutRequest, deadline: Deadline): Promise<Stored<T>> {
@@ -309,7 +346,7 @@ export class Bucket<T> {
     request: kv.PutRequest,
     base: Base | undefined,
     deadline: Deadline,
-    put = () => request,
+    put = () => this.#withDigits(request),
   ): Promise<Stored<T>> {
     const canSave = base?.canSave(request, this.#codec);
     try {
@@ -329,16 +366,18 @@ export class Bucket<T> {
   }
 
   async #save(put: kv.PutRequest, base: Base, deadline: Deadline): Promise<Stored<T>> {
-    const { operation, requestId, to, edited } = base.save(put.value, this.#codec);
-    const request = create(kv.ApplyRequestSchema, {
-      ...put,
-      $typeName: undefined,
-      operation,
-      requestId: put.requestId.length > 0 ? put.requestId : encodeKey(requestId),
-      omitValue: true, // The caller goes on from its own value, so it needs the context of that.
+    const save = base.save(text.decode(put.value), this.#codec, await this.#layout(deadline));
+    const response = await sendSave(save, (operation, { requestId }) => {
+      const request = create(kv.ApplyRequestSchema, {
+        ...put,
+        $typeName: undefined,
+        operation: text.encode(operation),
+        requestId: put.requestId.length > 0 ? put.requestId : encodeKey(requestId),
+        omitValue: true, // The caller goes on from its own value, so it needs the context of that.
+      });
+      return sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
     });
-    const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
-    return this.#remember(put.key, savedOf<T>(response), [to], edited);
+    return this.#remember(put.key, savedOf<T>(response), [text.encode(save.to)], () => save.edited);
   }
 
   async #mergesEdits(deadline: Deadline): Promise<boolean> {
@@ -349,12 +388,14 @@ export class Bucket<T> {
     const response = await this.#write("put", request, deadline, ({ kv }, stamped, attempt) =>
       kv.put(stamped, attempt),
     );
-    return this.#remember(request.key, storedOf(response, this.#codec), [request.value], request.value);
+    return this.#remember(request.key, storedOf(response, this.#codec), [request.value], () =>
+      this.#seenOfPut(request.value),
+    );
   }
 
   /** Deletes the versions that the context covers. Without a context: all that a majority of replicas holds. */
   async delete(key: Key, options: DeleteOptions & ForceOption = {}): Promise<Deleted> {
-    this.#check("delete", options, known.DELETE);
+    checkOptions("delete", options, known.DELETE);
     const request = create(kv.DeleteRequestSchema, { ...this.#writeFields(key, options), force: options.force });
     const response = await this.#write("delete", request, this.#nodes.deadline(options), ({ kv }, stamped, attempt) =>
       kv.delete(stamped, attempt),
@@ -370,7 +411,7 @@ export class Bucket<T> {
    * stays unknown, `UnknownOutcomeError` has its `requestId`.
    */
   async apply(key: Key, operation: object | string | Uint8Array, options: ApplyOptions = {}): Promise<Applied<T>> {
-    this.#check("apply", options, known.APPLY);
+    checkOptions("apply", options, known.APPLY);
     const request = this.#applyRequest({ ...options, key, operation });
     const deadline = this.#nodes.deadline(options);
     const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
@@ -403,9 +444,9 @@ export class Bucket<T> {
    * Reads the key, merges its siblings, and stores what `change` makes of the value. Starts again if another write
    * came between, so `change` may run several times.
    *
-   * Conflicts are retried for `timeoutMs`, which also bounds each get and put. After that, and after at least 32 of
-   * them, it puts without a condition and sets `isUnconditional`. A bucket that has a type is refused with
-   * `BUCKET_IS_TYPED`: use `apply`.
+   * Conflicts are retried for `timeoutMs`, which also bounds each get and put. Then it fails with `CONDITION_FAILED`.
+   * With `strict: false` it instead puts without a condition, after at least 32 conflicts, and sets `isUnconditional`.
+   * A bucket that has a type is refused with `BUCKET_IS_TYPED`: use `apply`.
    *
    * Unless the options say otherwise, the new value keeps the content type and metadata of the first value read, and
    * expires when the last of the values read would have. If `change` or `merge` returns `undefined`, the update fails
@@ -418,20 +459,20 @@ export class Bucket<T> {
     change: (current: T | undefined) => T | Promise<T>,
     options: UpdateOptions<T> = {},
   ): Promise<Stored<T> & { value: T; isUnconditional: boolean }> {
-    this.#check("update", options, known.UPDATE);
+    checkOptions("update", options, known.UPDATE);
     if (typeof change !== "function") throw new TypeError("`change` must be a function");
     const deadline = this.#nodes.deadline(options);
+    const { strict = true } = options;
     for (let conflicts = 0; ; conflicts++) {
-      const isUnconditional = !options.strict && conflicts >= UPDATE_CONDITIONAL_PUTS_MIN && deadline.hasPassed;
+      const isUnconditional = !strict && conflicts >= UPDATE_CONDITIONAL_PUTS_MIN && deadline.hasPassed;
       const response = await this.#get(key, options);
       if (response.isView || (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
         throw this.#typedRefusal();
       }
       const read = this.#read(encodeKey(key), response);
-      const base = new Base(
-        read.context,
-        response.values.map(({ value }) => value),
-      );
+      // Copies, because the codec `bytes` hands the originals to `change`.
+      const documents = response.values.map(({ value }) => new Uint8Array(value));
+      const base = this.#baseOf(read.context, documents, () => this.#seenOf(read));
       const value = defined("change", await change(await currentOf(read, options)));
       const onlyIf = isUnconditional ? undefined : "unchanged";
       const versions = versionsOf(read);
@@ -441,12 +482,10 @@ export class Bucket<T> {
         value,
         context: read.context,
         onlyIf,
-        omitValue: false, // The result is the merged value, if there is one.
-        requestId: undefined, // Each round puts another value.
       });
       const put = () => ({
         ...request,
-        value: this.#codec.restore?.(request.value, base.documents) ?? request.value,
+        value: this.#codec.restore?.(request.value, documents) ?? request.value,
         contentType: options.contentType ?? versions[0]?.contentType ?? request.contentType,
         metadata: options.metadata ?? versions[0]?.metadata ?? {},
         ...(versions.length > 0 && options.ttlMs === undefined && expiryOf(versions)),
@@ -456,7 +495,7 @@ export class Bucket<T> {
         return { ...stored, value: stored.merged ? stored.merged.value : value, isUnconditional };
       } catch (error) {
         if (!isRefusal(error, "CONDITION_FAILED", "WRITE_CONFLICT")) throw error;
-        if (isUnconditional || (options.strict && deadline.hasPassed)) throw error;
+        if (isUnconditional || (strict && deadline.hasPassed)) throw error;
       }
       const pauseMs = Math.random() * Math.min(UPDATE_PAUSE_MS * 2 ** conflicts, UPDATE_PAUSE_MS_MAX);
       await sleep(Math.min(pauseMs, deadline.left().timeoutMs), options.signal);
@@ -468,7 +507,7 @@ export class Bucket<T> {
    * its replicas. `timeoutMs` is for each page. A session does not remember the contexts.
    */
   scan(options: ScanOptions = {}): Listing<Entry<T>> {
-    this.#check("scan", options, known.SCAN);
+    checkOptions("scan", options, known.SCAN);
     return listingOf((onPartial) => this.#scan(options, onPartial));
   }
 
@@ -493,7 +532,13 @@ export class Bucket<T> {
       );
       if (page.isPartial) onPartial();
       for (const item of page.items.slice(0, left)) {
-        yield { key: textOrBytes(item.key), ...readOf(item, this.#codec), ...(item.error && { error: item.error }) };
+        const read = readOf(item, this.#codec);
+        this.#keepOriginals(
+          item.key,
+          read.context,
+          item.values.map(({ value }) => value),
+        );
+        yield { key: textOrBytes(item.key), ...read, ...(item.error && { error: item.error }) };
       }
       if (page.nextPageToken.length === 0) return;
       left -= page.items.length;
@@ -507,13 +552,13 @@ export class Bucket<T> {
    * That of a `collection` waits up to 30 s, and has 45 s on top of `timeoutMs`. Abort `signal` to stop at once.
    */
   changes(options: ChangesOptions = {}): AsyncGenerator<ChangePage<T>, void> {
-    this.#check("changes", options, known.CHANGES);
+    checkOptions("changes", options, known.CHANGES);
     return changePages(this.#nodes, this.name, this.#codec, options);
   }
 
   /** Lists the keys, in no order, a page at a time. A key that is not UTF-8 comes as bytes. Reads all under the prefix. */
   keys(options: KeysOptions = {}): Listing<Key> {
-    this.#check("keys", options, known.KEYS);
+    checkOptions("keys", options, known.KEYS);
     return listingOf((onPartial) => this.#keys(options, onPartial));
   }
 
@@ -535,7 +580,7 @@ export class Bucket<T> {
 
   /** Reads many keys. The results have the order of the keys. `timeoutMs` is for each group of up to 128. */
   async batchGet(keys: Iterable<Key>, options: GetOptions = {}): Promise<BatchResult<Read<T>>[]> {
-    this.#check("batchGet", options, known.READ);
+    checkOptions("batchGet", options, known.READ);
     const requests = Array.from(keys, (key) => this.#getRequest(key, options));
     const plan = { ...options, effect: "read", kind: `batchGet ${this.name}` } as const;
     const results = await runBatch(this.#nodes, plan, {
@@ -555,24 +600,25 @@ export class Bucket<T> {
     items: Iterable<PutItem<T>>,
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Stored<T>>[]> {
-    this.#check("batchPut", options, known.BATCH_PUT);
+    checkOptions("batchPut", options, known.BATCH_PUT);
     const listed = Array.from(items);
-    for (const item of listed) this.#check("an item of batchPut", item, known.PUT_ITEM);
-    const requests = listed.map((item) => this.#putRequest({ ...options, ...item, requestId: item.requestId }));
+    for (const item of listed) checkOptions("an item of batchPut", item, known.PUT_ITEM);
+    const requests = listed.map((item) => this.#putRequest({ ...options, ...item }));
     if (this.#session && (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
       return requests.map(() => ({ ok: false, error: this.#typedRefusal() }));
     }
     if (this.#session && (await this.#mergesEdits(this.#nodes.deadline(options)))) {
       return this.#saveEach(requests, options);
     }
+    const exact = requests.map((request) => this.#withDigits(request));
     const results = await this.#writeBatch("batchPut", options, {
-      requests,
+      requests: exact,
       send: (channel, ...rest) => channel.batchPut(...rest),
     });
     return results.map((item, index) => {
       if (!item.ok) return item;
-      const { key, value } = requests[index]!;
-      const result = this.#remember(key, storedOf(item.result, this.#codec), [value], value);
+      const { key, value } = exact[index]!;
+      const result = this.#remember(key, storedOf(item.result, this.#codec), [value], () => this.#seenOfPut(value));
       return { ok: true, result };
     });
   }
@@ -603,9 +649,9 @@ export class Bucket<T> {
     items: Iterable<ApplyItem>,
     options: WriteOptions & OmitValueOption = {},
   ): Promise<BatchResult<Applied<T>>[]> {
-    this.#check("batchApply", options, known.APPLY);
+    checkOptions("batchApply", options, known.APPLY);
     const requests = Array.from(items, (item) => {
-      this.#check("an item of batchApply", item, known.APPLY_ITEM);
+      checkOptions("an item of batchApply", item, known.APPLY_ITEM);
       return this.#applyRequest({ ...options, ...item });
     });
     const results = await this.#writeBatch("batchApply", options, {
@@ -621,15 +667,15 @@ export class Bucket<T> {
   }
 
   /** Follows the changes of the keys with a prefix. Every change after this resolves is reported, so read only then. */
-  watch(options: { prefix?: Key; signal?: AbortSignal } = {}): Promise<Watch> {
-    this.#check("watch", options, known.WATCH);
+  async watch(options: { prefix?: Key; signal?: AbortSignal } = {}): Promise<Watch> {
+    checkOptions("watch", options, known.WATCH);
     const { prefix = "", signal } = options;
     return Watch.start(this.#nodes, { bucket: this.name, prefix: encodeKey(prefix) }, signal);
   }
 
   /** Downloads the bucket's resolver, if it has one, and checks its digest. For programs that merge offline. */
-  resolver(options: RequestOptions = {}): Promise<ResolverModule | undefined> {
-    this.#check("resolver", options, known.REQUEST);
+  async resolver(options: RequestOptions = {}): Promise<ResolverModule | undefined> {
+    checkOptions("resolver", options, known.REQUEST);
     return downloadResolver(this.#nodes, this.name, options);
   }
 
@@ -720,11 +766,37 @@ export class Bucket<T> {
     key: Uint8Array,
     result: Result,
     documents?: Uint8Array[],
-    seen?: Uint8Array,
+    seen?: () => string | undefined,
   ): Result {
+    if (documents) this.#keepOriginals(key, result.context, documents);
     const isKept = documents && this.#descriptions.mayMergeEdits(this.name);
-    this.#session?.set(this.name, key, result.context, isKept ? new Base(result.context, documents, seen) : undefined);
+    this.#session?.set(
+      this.name,
+      key,
+      result.context,
+      isKept ? this.#baseOf(result.context, documents, seen) : undefined,
+    );
     return result;
+  }
+
+  #keepOriginals(key: Uint8Array, context: Context, documents: Uint8Array[]): void {
+    if (isJsonCodec(this.#codec)) this.#originals.set(this.name, key, context, documents);
+  }
+
+  /** What a save would start from. */
+  #baseOf(context: Context, documents: Uint8Array[], seen?: () => string | undefined): Base | undefined {
+    try {
+      const shown = this.#descriptions.mayMergeEdits(this.name) ? seen?.() : undefined;
+      return new Base(context, documents.map(text.decode), shown);
+    } catch {
+      // Values that are not text, or that cannot be encoded, have no saves.
+      return undefined;
+    }
+  }
+
+  /** The application's copy of a value that it has put lacks the digits that were restored. */
+  #seenOfPut(value: Uint8Array): string {
+    return isJsonCodec(this.#codec) ? JSON.stringify(JSON.parse(text.decode(value))) : text.decode(value);
   }
 }
 

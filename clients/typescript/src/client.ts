@@ -11,6 +11,7 @@ import { Buckets, Policy, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js
 import { encodeJson } from "./json-encoder.js";
 import * as known from "./known-options.js";
 import { type ClusterOptions, type Dial, Nodes, type RequestOptions } from "./nodes.js";
+import { Originals } from "./originals.js";
 import { type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
 import type { Effect } from "./retry.js";
 import { SessionContexts } from "./session.js";
@@ -66,7 +67,8 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   /** Gives the bucket a change feed that keeps its history for this long. */
   changesMs?: number;
   /**
-   * Succeed if the bucket exists. It stays as it is, and `console.warn` names each given property that it does not have.
+   * Succeed if the bucket exists. It stays as it is. If it lacks the given type, resolver, validator, `exact` or `edits`,
+   * the call fails with `BUCKET_DIFFERS`. Other differences, such as a plugin's version, go to `console.warn`.
    * Any role in an existing bucket is enough; only an administrator may create one.
    */
   ifAbsent?: boolean;
@@ -76,16 +78,24 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
 export class Session {
   readonly #nodes: Nodes;
   readonly #descriptions: Descriptions;
+  readonly #originals: Originals;
   readonly #contexts = new SessionContexts();
 
   /** @internal */
-  constructor(nodes: Nodes, descriptions: Descriptions) {
+  constructor(nodes: Nodes, descriptions: Descriptions, originals: Originals) {
+    this.#originals = originals;
     this.#nodes = nodes;
     this.#descriptions = descriptions;
   }
 
   bucket<T>(name: string, codec: Codec<T>): Bucket<T> {
-    return new Bucket(name, { nodes: this.#nodes, codec, descriptions: this.#descriptions, session: this.#contexts });
+    return new Bucket(name, {
+      nodes: this.#nodes,
+      codec,
+      descriptions: this.#descriptions,
+      originals: this.#originals,
+      session: this.#contexts,
+    });
   }
 }
 
@@ -93,6 +103,7 @@ export class Session {
 export class Client {
   readonly #nodes: Nodes;
   readonly #descriptions: Descriptions;
+  readonly #originals = new Originals();
 
   private constructor(nodes: Nodes) {
     this.#nodes = nodes;
@@ -113,7 +124,12 @@ export class Client {
 
   /** A bucket whose values the codec reads and writes: `bytes`, `text`, `json()` or your own. The caller passes the contexts. */
   bucket<T>(name: string, codec: Codec<T>): Bucket<T> {
-    return new Bucket(name, { nodes: this.#nodes, codec, descriptions: this.#descriptions });
+    return new Bucket(name, {
+      nodes: this.#nodes,
+      codec,
+      descriptions: this.#descriptions,
+      originals: this.#originals,
+    });
   }
 
   /** A handle to a bucket of the type `counter`. */
@@ -148,7 +164,7 @@ export class Client {
 
   /** Begins a session, for one user or task. Do not share it: a put would replace what only the other has read. */
   session(): Session {
-    return new Session(this.#nodes, this.#descriptions);
+    return new Session(this.#nodes, this.#descriptions, this.#originals);
   }
 
   /**
@@ -189,12 +205,15 @@ export class Client {
       const differing = await differences(this.#nodes, bucket, wanted, error, { timeoutMs: options.timeoutMs, signal });
       if (differing.length === 0) return;
       const advice = "it stays as it is; to change a bucket, use `rejoin deploy`";
-      console.warn(`rejoin: the bucket ${bucket} exists with ${differing.join("; ")}: ${advice}`);
+      const message = `the bucket ${bucket} exists with ${differing.map(({ text }) => text).join("; ")}: ${advice}`;
+      if (differing.some(({ isEssential }) => isEssential))
+        throw new RefusedError({ reason: "BUCKET_DIFFERS", message });
+      console.warn(`rejoin: ${message}`);
     }
   }
 
   /** Uploads a resolver or validator, and waits until the nodes have compiled it. Pushing it again changes nothing. */
-  pushPlugin(wasm: Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
+  async pushPlugin(wasm: Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
     checkOptions("pushPlugin", options, known.REQUEST);
     return pushPlugin(this.#nodes, { content: wasm }, options);
   }
@@ -203,7 +222,7 @@ export class Client {
    * As `pushPlugin`, for a rule in JavaScript. The file name `tags.js` makes a version of the plugin `tags`.
    * A script that breaks a law of merging is accepted with a `grade` below 2, and a `finding` that says why.
    */
-  pushScript(fileName: string, source: string | Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
+  async pushScript(fileName: string, source: string | Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
     checkOptions("pushScript", options, known.REQUEST);
     const content = typeof source === "string" ? text.encode(source) : source;
     return pushPlugin(this.#nodes, { content, scriptName: fileName }, options);
@@ -213,7 +232,7 @@ export class Client {
    * Calls any method of a generated service (`rejoin-client/proto/cluster`, ...) with this client's failover and errors.
    * The call is repeated like a put, unless `effect` says that it is idempotent.
    */
-  call<Service extends DescService, T>(
+  async call<Service extends DescService, T>(
     service: Service,
     send: (stub: Stub<Service>, attempt: CallOptions) => Promise<T>,
     options: RequestOptions & { effect?: Effect } = {},

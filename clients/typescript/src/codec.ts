@@ -31,28 +31,56 @@ export const text: Codec<string> = {
     if (["undefined", "object", "function"].includes(typeof value)) {
       throw new TypeError(`the text codec takes a string, not ${value === null ? "null" : typeof value}`);
     }
+    if (!String(value).isWellFormed()) {
+      throw new TypeError("UTF-8 cannot hold half of a surrogate pair; cut the string between characters");
+    }
     return encoder.encode(value);
   },
   decode: (stored) => decoder.decode(stored),
 };
 
+/** The `decode` of each codec that `json` has made, with the function that it applies to the text. */
+const jsonReaders = new WeakMap<object, (json: string) => unknown>();
+const encodeValue = (value: unknown) => text.encode(encodeJson(value, "value"));
+
 /**
- * JSON. Pass `parse` to check what is read; without it, `T` is taken on trust. A number with more than 15 digits may be
- * read rounded. `update` stores it as it was, or fails with a `RangeError` if two such numbers are read as the same.
- * It also keeps the spelling of a number that stays in its field, such as `1.0`. What JSON cannot hold, such as a
- * `Set` or `NaN`, is stored as `JSON.stringify` writes it, with a warning.
+ * JSON. Pass `parse` to check what is read; without it, `T` is taken on trust. What JSON cannot hold, such as a `Set` or
+ * `NaN`, is refused with a `TypeError`.
+ *
+ * A number with more than 15 digits may be read rounded. A write of the same key stores it as it was, or fails with a
+ * `RangeError` if two such numbers are read as the same. Any other integer beyond 2^53 fails in that way too. Updates and
+ * saves also keep the spelling of a number that stays in its field, such as `1.0`.
  */
 export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
+  const read = (json: string) => parse(JSON.parse(json));
   const codec: Codec<T> = {
     contentType: "application/json",
-    encode: (value) => text.encode(encodeJson(value, "value")),
-    decode: (stored) => parse(JSON.parse(text.decode(stored))),
+    encode: encodeValue,
+    decode: (stored) => read(text.decode(stored)),
     restore(encoded, originals) {
-      // A codec that is spread from this one, with an `encode` or a `decode` of its own, may not store JSON text.
-      if (this.encode !== encode || this.decode !== decode) return encoded;
+      if (!isJsonCodec(this)) return encoded;
       return text.encode(restoreNumbers(text.decode(encoded), originals.map(text.decode)));
     },
   };
-  const { encode, decode } = codec;
+  jsonReaders.set(codec.decode, read);
   return codec;
+}
+
+/** A codec that is spread from `json()`, with an `encode` or a `decode` of its own, may not store JSON text. */
+export function isJsonCodec<T>(codec: Codec<T>): boolean {
+  return codec.encode === encodeValue && jsonReaders.has(codec.decode);
+}
+
+export function decodeText<T>(codec: Codec<T>, document: string): T {
+  const read = jsonReaders.get(codec.decode);
+  return read ? (read(document) as T) : codec.decode(text.encode(document));
+}
+
+export function encodeText<T>(codec: Codec<T>, value: T): string {
+  return codec.encode === encodeValue ? encodeJson(value, "value") : text.decode(codec.encode(value));
+}
+
+/** As `encodeText`, for comparing only: a stored document opens even if its value could not be written. */
+export function snapshotOf<T>(codec: Codec<T>, value: T): string {
+  return codec.encode === encodeValue ? (JSON.stringify(value) ?? "null") : encodeText(codec, value);
 }

@@ -9,6 +9,7 @@ import { text } from "./codec.js";
 import { RefusedError, RejoinError } from "./errors.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import type { Quorum } from "./gen/rejoin/v1/kv_pb.js";
+import type { Layout } from "./layout.js";
 import type { Deadline, Nodes } from "./nodes.js";
 import { NO_SUCH_BUCKET } from "./retry.js";
 import type { Route } from "./routing.js";
@@ -25,6 +26,7 @@ export interface Description {
   isExact: boolean;
   isPerZone: boolean;
   mergesEdits?: boolean;
+  layout?: Layout;
   /** In the cluster, or in each zone. */
   replicas?: number;
   w?: number;
@@ -65,6 +67,7 @@ export class Descriptions {
         isExact: exact,
         isPerZone: replicasPerZone > 0,
         mergesEdits: described.bucket?.properties?.edits ?? false,
+        layout: described.bucket?.layout ? JSON.parse(described.bucket.layout) : undefined,
         replicas: replicasPerZone || n,
         w,
         quorum,

@@ -3,36 +3,66 @@
 // Invariant: `value` differs from what the base has seen only by the application's own changes.
 
 import type { Bucket, GetOptions, WriteOptions } from "./bucket.js";
-import { type Codec, text } from "./codec.js";
+import { type Codec, decodeText, encodeText, snapshotOf } from "./codec.js";
+import { type DocumentState, encodeDump } from "./dump.js";
 import { RefusedError, UnavailableError } from "./errors.js";
+import { InPlaceMerge } from "./in-place.js";
+import { isEquivalent } from "./json-text.js";
 import * as known from "./known-options.js";
-import { isSame } from "./round-trip.js";
-import { Base, type Save } from "./save.js";
+import type { Layout } from "./layout.js";
+import type { RequestOptions } from "./nodes.js";
+import { Base, roundTrip, type Save, sendSave } from "./save.js";
 import { checkOptions } from "./unknown-options.js";
-import { type Applied, type Context, type Key, type Read, versionsOf } from "./values.js";
+import { type Applied, type Context, type Read, versionsOf } from "./values.js";
 
-/** Made by `Bucket.open`. Change `value`, and call `save`. Concurrent calls take turns. */
+/** @internal What a document needs of its bucket. */
+export interface DocumentHome<T> {
+  bucket: Bucket<string>;
+  codec: Codec<T>;
+  layout(options: RequestOptions): Promise<Layout>;
+}
+
+/** Made by `Bucket.open` and `Bucket.restore`. Change `value`, and call `save`. Concurrent calls take turns. */
 export class OpenDocument<T> {
-  /** For a missing key, what the codec makes of `{}`. A save replaces it, so keep no references to its parts. */
-  value!: T;
+  /**
+   * For a missing key, what the codec makes of `{}`. Saves and reloads change its objects in place, so references to them
+   * stay current. Frozen objects are replaced.
+   */
+  value: T;
   /** Empty, unless a field has concurrent values that no rule decides. `value` then starts as the first of these. */
   siblings: readonly T[] = [];
   /** Those of the last save, such as that a removal has voided a change. */
   warnings: readonly string[] = [];
-  readonly #bucket: Bucket<Uint8Array>;
-  readonly #key: Key;
-  readonly #codec: Codec<T>;
-  #base!: Base;
+  readonly #home: DocumentHome<T>;
+  readonly #key: Uint8Array;
+  #base: Base;
   /** A save that may be stored, and whose context is not known yet. */
   #pending: Save | undefined;
   #turn: Promise<unknown> = Promise.resolve();
 
-  /** @internal */
-  constructor(bucket: Bucket<Uint8Array>, key: Key, codec: Codec<T>, read: Read<Uint8Array>) {
-    this.#bucket = bucket;
+  private constructor(home: DocumentHome<T>, key: Uint8Array, base: Base, value: T) {
+    this.#home = home;
     this.#key = key;
-    this.#codec = codec;
-    this.#showRead(read);
+    this.#base = base;
+    this.value = value;
+    this.siblings = this.#siblingsOf(base.documents);
+  }
+
+  /** @internal */
+  static open<T>(home: DocumentHome<T>, key: Uint8Array, read: Read<string>): OpenDocument<T> {
+    const documents = latestFirst(read);
+    const value = decodeText(home.codec, documents[0] ?? "{}");
+    return new OpenDocument(home, key, new Base(read.context, documents, snapshotOf(home.codec, value)), value);
+  }
+
+  /** @internal */
+  static restore<T>(home: DocumentHome<T>, state: DocumentState): OpenDocument<T> {
+    const { key, context, documents, seen, edited, pending } = state;
+    // The type may have changed since the dump. What it now drops or adds must not pass for an edit.
+    const base = new Base(context, documents, seen && roundTrip(seen, home.codec));
+    const document = new OpenDocument(home, key, base, decodeText(home.codec, edited));
+    document.#pending = pending && { ...pending, edited: roundTrip(pending.edited, home.codec) };
+    return document;
   }
 
   /** Whether the key had a document when it was last read or written. */
@@ -41,43 +71,71 @@ export class OpenDocument<T> {
   }
 
   /**
-   * Stores the changes to `value`, which then is the merged document. If `value` is changed while the save is in
+   * Stores the changes to `value`, and merges those of other writers into it. If `value` is changed while the save is in
    * flight, it stays as it is, and the next save stores those changes. After an error it is unchanged too.
    *
    * After `UnknownOutcomeError`, call `save` again: it repeats the request under the same id. `DOCUMENT_GONE` means
-   * that the document was deleted or has expired; `reload` to start again.
+   * that the document was deleted or has expired; `reload` to start again. `UNCLEAR_EDIT` means that several items of an
+   * array were changed at once, and that a wrong guess would lose what the codec does not show of them.
    */
-  save(options: WriteOptions = {}): Promise<void> {
+  async save(options: WriteOptions = {}): Promise<void> {
     checkOptions("save", options, known.WRITE);
-    return this.#inTurn(() => this.#save(options, false));
+    return this.#inTurn(() => this.#saveAndShow(options, false));
   }
 
   /** As `save`, and `value` also decides every field in which the `siblings` differ. */
-  settle(options: WriteOptions = {}): Promise<void> {
+  async settle(options: WriteOptions = {}): Promise<void> {
     checkOptions("settle", options, known.WRITE);
-    return this.#inTurn(() => this.#save(options, true));
+    return this.#inTurn(() => this.#saveAndShow(options, true));
+  }
+
+  /**
+   * For programs that copy their state. Stores what differs between `copy` and the previous copy, or the document as
+   * `open`, `save` or `reload` last showed it. `value` then is `copy`, without other writers' edits: `reload` shows those.
+   */
+  async saveCopy(copy: T, options: WriteOptions = {}): Promise<void> {
+    checkOptions("saveCopy", options, known.WRITE);
+    return this.#inTurn(async () => {
+      const edited = encodeText(this.#home.codec, copy);
+      this.value = copy;
+      const save = await this.#prepare(edited, await this.#home.layout(options), options, false);
+      await this.#sendAsOwn(save, options);
+    });
   }
 
   /** Gets the document again, and discards unsaved changes. */
-  reload(options: GetOptions = {}): Promise<void> {
+  async reload(options: GetOptions = {}): Promise<void> {
     checkOptions("reload", options, known.READ);
-    return this.#inTurn(async () => this.#showRead(await this.#bucket.get(this.#key, options)));
+    return this.#inTurn(async () => {
+      const layout = await this.#home.layout(options);
+      const read = await this.#home.bucket.get(this.#key, options);
+      this.#show(read.context, latestFirst(read), layout);
+    });
   }
 
   /** Deletes the document, with any concurrent edits. `value` is then empty, and a save creates the key again. */
-  delete(options: WriteOptions = {}): Promise<void> {
+  async delete(options: WriteOptions = {}): Promise<void> {
     checkOptions("a document's delete", options, known.WRITE);
     return this.#inTurn(async () => {
       if (!this.exists) await this.#confirm(options);
-      const { context, warnings } = await this.#bucket.delete(this.#key, { ...options, context: this.#base.context });
-      this.warnings = warnings;
+      const layout = await this.#home.layout(options);
+      const deleted = await this.#home.bucket.delete(this.#key, { ...options, context: this.#base.context });
+      this.warnings = deleted.warnings;
       try {
-        this.#show(context, []);
+        this.#show(deleted.context, [], layout);
       } catch {
         // The delete has succeeded, although the codec takes no empty document.
-        this.#goOnFrom(new Base(context, []));
+        this.#goOnFrom(new Base(deleted.context, []));
       }
     });
+  }
+
+  /** All that `Bucket.restore` needs to go on after a restart, with unsaved changes and a save whose outcome is unknown. */
+  dump(): string {
+    const { context, documents, seen } = this.#base;
+    const edited = encodeText(this.#home.codec, this.value);
+    const state = { key: this.#key, context, documents, seen, edited, pending: this.#pending };
+    return encodeDump(this.#home.bucket.name, state);
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {
@@ -86,69 +144,106 @@ export class OpenDocument<T> {
     return done;
   }
 
-  async #save(options: WriteOptions, settles: boolean): Promise<void> {
-    const edited = new Uint8Array(this.#codec.encode(this.value));
-    this.warnings = [];
-    if (this.#pending && (settles || !isSame(this.#pending.edited, edited))) await this.#confirm(options);
-    const { context, documents, seen } = this.#base;
-    const save =
-      this.#pending ?? new Base(context, settles ? documents : documents.slice(0, 1), seen).save(edited, this.#codec);
+  async #saveAndShow(options: WriteOptions, settles: boolean): Promise<void> {
+    const edited = encodeText(this.#home.codec, this.value);
+    const layout = await this.#home.layout(options);
+    const save = await this.#prepare(edited, layout, options, settles);
     const applied = await this.#send(save, options, false);
     // The save is stored, so what follows must not fail it.
-    await this.#onSaved(save, applied, options).catch((error: unknown) => {
+    await this.#onSaved(save, applied, layout, options).catch((error: unknown) => {
       this.warnings = [...this.warnings, `the merged document could not be read: ${String(error)}`];
     });
   }
 
-  async #onSaved(save: Save, { context, view, siblings }: Applied<Uint8Array>, options: WriteOptions): Promise<void> {
-    const isUnchanged = () => isSame(this.#codec.encode(this.value), save.edited);
+  /** The save of a value. A pending save of another value is completed first. */
+  async #prepare(edited: string, layout: Layout, options: WriteOptions, settles: boolean): Promise<Save> {
+    this.warnings = [];
+    if (settles || this.#pending?.edited !== edited) await this.#confirm(options);
+    if (this.#pending) return this.#pending;
+    const { context, documents, seen } = this.#base;
+    return new Base(context, settles ? documents : documents.slice(0, 1), seen).save(edited, this.#home.codec, layout);
+  }
+
+  async #onSaved(save: Save, applied: Applied<string>, layout: Layout, options: WriteOptions): Promise<void> {
+    const { context, view, siblings } = applied;
+    const isUnchanged = () => snapshotOf(this.#home.codec, this.value) === save.edited;
     try {
-      if (!view) this.#goOnFrom(new Base(context, [save.to], save.edited));
-      else if (isUnchanged()) this.#show(context, [view]);
+      if (view === undefined) this.#goOnFrom(new Base(context, [save.to], save.edited));
+      else if (isUnchanged()) this.#show(context, [view], layout, save.edited);
     } finally {
       await this.#confirm(options);
     }
     if (!siblings) return;
-    const read = await this.#bucket.get(this.#key, options);
-    if (read.kind === "siblings" && isUnchanged()) this.#showRead(read);
+    const read = await this.#home.bucket.get(this.#key, {
+      timeoutMs: options.timeoutMs,
+      signal: options.signal,
+      quorum: options.quorum,
+    });
+    if (read.kind === "siblings" && isUnchanged()) this.#show(read.context, latestFirst(read), layout);
   }
 
   /** Repeats the pending save, for the context of its own document, which later changes have started from. */
   async #confirm(options: WriteOptions): Promise<void> {
-    const pending = this.#pending;
-    if (!pending) return;
-    const { context } = await this.#send(pending, options, true);
-    this.#goOnFrom(new Base(context, [pending.to], pending.edited));
+    if (this.#pending) await this.#sendAsOwn(this.#pending, options);
   }
 
-  async #send(save: Save, options: WriteOptions, omitValue: boolean): Promise<Applied<Uint8Array>> {
-    const { operation, context, requestId } = save;
-    const earlier = this.#pending;
-    this.#pending = save;
+  async #sendAsOwn(save: Save, options: WriteOptions): Promise<void> {
+    const { context } = await this.#send(save, options, true);
+    this.#goOnFrom(new Base(context, [save.to], save.edited));
+  }
+
+  #send(first: Save, options: WriteOptions, omitValue: boolean): Promise<Applied<string>> {
+    return sendSave(first, async (operation, save) => {
+      const { context, requestId } = save;
+      const earlier = this.#pending;
+      this.#pending = save;
+      try {
+        const applied = await this.#home.bucket.apply(this.#key, operation, {
+          ...options,
+          context,
+          requestId,
+          omitValue,
+        });
+        this.warnings = [...new Set([...this.warnings, ...(applied.warnings ?? [])])];
+        return applied;
+      } catch (error) {
+        if (error instanceof RefusedError) this.#pending = undefined;
+        if (error instanceof UnavailableError) this.#pending = earlier;
+        throw error;
+      }
+    });
+  }
+
+  /** `current` is how `value` encodes now, if that is known. */
+  #show(context: Context, documents: string[], layout: Layout, current?: string): void {
+    const { codec } = this.#home;
+    const decode = () => decodeText(codec, documents[0] ?? "{}");
+    const [shown, siblings] = [decode(), this.#siblingsOf(documents)];
+    // A codec may put the same default objects into every value that it decodes, or even return the same value.
+    const empty = this.#tryDecode("{}");
+    const others = () => [empty, this.#tryDecode(this.#base.documents[0] ?? "{}")];
+    const merge = new InPlaceMerge(this.value === empty ? undefined : this.value, others);
+    let value = merge.merge(shown, layout) as T;
+    let seen = (merge.isChanged ? undefined : current) ?? snapshotOf(codec, value);
+    if (merge.hasKeptInstance && !isEquivalent(seen.trim(), snapshotOf(codec, shown).trim())) {
+      value = decode();
+      seen = snapshotOf(codec, value);
+    }
+    this.#goOnFrom(new Base(context, documents, seen));
+    this.value = value;
+    this.siblings = siblings;
+  }
+
+  #tryDecode(document: string): T | undefined {
     try {
-      const applied = await this.#bucket.apply(this.#key, operation, { ...options, context, requestId, omitValue });
-      this.warnings = [...new Set([...this.warnings, ...(applied.warnings ?? [])])];
-      return applied;
-    } catch (error) {
-      if (error instanceof RefusedError) this.#pending = undefined;
-      if (error instanceof UnavailableError) this.#pending = earlier;
-      throw error;
+      return decodeText(this.#home.codec, document);
+    } catch {
+      return undefined;
     }
   }
 
-  #showRead(read: Read<Uint8Array>): void {
-    const documents = versionsOf(read)
-      .sort((one, other) => other.writtenAt.getTime() - one.writtenAt.getTime())
-      .map(({ value }) => value);
-    this.#show(read.context, documents);
-  }
-
-  #show(context: Context, documents: Uint8Array[]): void {
-    const value = this.#codec.decode(documents[0] ?? text.encode("{}"));
-    const siblings = documents.length > 1 ? documents.map((document) => this.#codec.decode(document)) : [];
-    this.#goOnFrom(new Base(context, documents, this.#codec.encode(value)));
-    this.value = value;
-    this.siblings = siblings;
+  #siblingsOf(documents: string[]): T[] {
+    return documents.length > 1 ? documents.map((document) => decodeText(this.#home.codec, document)) : [];
   }
 
   #goOnFrom(base: Base): void {
@@ -156,4 +251,10 @@ export class OpenDocument<T> {
     this.#pending = undefined;
     this.siblings = [];
   }
+}
+
+function latestFirst(read: Read<string>): string[] {
+  return versionsOf(read)
+    .sort((one, other) => other.writtenAt.getTime() - one.writtenAt.getTime())
+    .map(({ value }) => value);
 }

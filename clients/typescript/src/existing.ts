@@ -1,10 +1,10 @@
 // Checks whether a bucket that `createBucket` could not create exists, and how it differs from the one asked for.
 //
-// Invariant: only properties that were given are compared, and a comparison that cannot be made finds no difference.
+// Invariant: only properties that were given are compared, and a comparison that cannot be made is an error.
 
 import { type JsonObject, type JsonValue, toJson } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { RefusedError, RejoinError } from "./errors.js";
+import { RefusedError } from "./errors.js";
 import { Buckets, type Properties, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
 import { Plugins, type PluginStatus } from "./gen/rejoin/v1/plugins_pb.js";
 import type { Nodes, RequestOptions } from "./nodes.js";
@@ -12,14 +12,21 @@ import type { Nodes, RequestOptions } from "./nodes.js";
 /** The shortest start of a digest that nodes accept. */
 const DIGEST_PREFIX_MIN = 6;
 
-/** Each as `n=3, not 2`. Throws `refusal`, the answer to the creation, unless the bucket exists. */
+export interface Difference {
+  /** Such as `n=3, not 2`. */
+  text: string;
+  /** The bucket lacks a rule or a guarantee that was asked for. */
+  isEssential: boolean;
+}
+
+/** Throws `refusal`, the answer to the creation, unless the bucket exists. */
 export async function differences(
   nodes: Nodes,
   bucket: string,
   wanted: Properties,
   refusal: RefusedError,
   options: RequestOptions,
-): Promise<string[]> {
+): Promise<Difference[]> {
   // Only an administrator is told that the bucket exists, but any role in it may describe it.
   let isKnownToExist = refusal.reason === "BUCKET_EXISTS";
   if (!isKnownToExist && refusal.reason !== "NOT_PERMITTED") throw refusal;
@@ -36,7 +43,7 @@ export async function differences(
       },
     );
   } catch (error) {
-    if (isKnownToExist && error instanceof RejoinError) return [];
+    if (isKnownToExist) throw error;
     if (error instanceof RefusedError && error.reason === "NO_SUCH_BUCKET") {
       const message = `there is no bucket ${bucket}, and only an administrator may create it`;
       throw new RefusedError({ message, reason: refusal.reason, metadata: refusal.metadata, node: refusal.node });
@@ -46,21 +53,24 @@ export async function differences(
 }
 
 /** `plugins` says which version a name means. */
-export function compare(wanted: Properties, found: Properties, plugins: PluginStatus[]): string[] {
-  const differing: string[] = [];
+export function compare(wanted: Properties, found: Properties, plugins: PluginStatus[]): Difference[] {
+  const differing: Difference[] = [];
   const stored = new Map(fieldsOf(toJson(PropertiesSchema, found)));
   for (let [path, asked] of fieldsOf(toJson(PropertiesSchema, wanted))) {
     let actual = stored.get(path);
+    let isEssential = (path === "exact" || path === "edits") && asked === true;
     if (path === "type" && found.type) {
       const bound = found.resolver?.plugin ?? "";
       if (isMeant(wanted.type, bound, plugins) ?? nameOf(wanted.type) === found.type) continue;
       [actual, asked] = labels(bound, wanted.type, plugins, found.type);
+      isEssential = nameOf(actual) !== nameOf(asked);
     } else if (path === "type" || path.endsWith(".plugin")) {
       const bound = String(actual ?? "");
       if (isMeant(String(asked), bound, plugins)) continue;
       [actual, asked] = labels(bound, String(asked), plugins);
+      isEssential = path === "type" || nameOf(actual) !== nameOf(asked);
     } else if (actual === undefined ? !asked || asked === "0" : asked === actual) continue;
-    differing.push(`${path}=${JSON.stringify(actual ?? null)}, not ${JSON.stringify(asked)}`);
+    differing.push({ text: `${path}=${JSON.stringify(actual ?? null)}, not ${JSON.stringify(asked)}`, isEssential });
   }
   return differing;
 }

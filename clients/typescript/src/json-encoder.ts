@@ -1,8 +1,6 @@
-// Turns a program's values into JSON, and warns of what is lost on the way.
+// Turns a program's values into JSON, and refuses those that would lose something on the way.
 //
 // Invariant: the text is that of `JSON.stringify`. Nodes recognise a retry by its bytes.
-
-import { warnOnce } from "./warnings.js";
 
 /** Built-in objects whose content is not in their enumerable fields. */
 const OPAQUE = /^(Map|Set|WeakMap|WeakSet|WeakRef|RegExp|Error|Promise|Symbol|(Shared)?ArrayBuffer|Blob|File)$/;
@@ -10,79 +8,77 @@ const IDENTIFIER = /^[A-Za-z_$][\w$]*$/;
 
 type Holder = Record<string, unknown>;
 
-/** `root` names the value in warnings. `check` sees every part of it, and may throw. */
-export function encodeJson(value: unknown, root: string, check?: (name: string, part: unknown) => void): string {
-  // The objects that are being written, outermost first, and the name of each in the one before it.
-  const holders: unknown[] = [];
-  const names: string[] = [];
-  const encoded: string | undefined = JSON.stringify(value, function (this: Holder, name, part: unknown) {
-    check?.(name, part);
-    while (holders.length > 0 && holders.at(-1) !== this) {
-      holders.pop();
-      names.pop();
-    }
-    const lost = lossOf(this, name, part);
-    const isObject = typeof part === "object" && part !== null;
-    // A root that has no form at all is an error.
-    if (lost && (holders.length > 0 || !["function", "symbol"].includes(typeof part))) {
-      const steps = holders.map((holder, depth) => stepOf(holder, names[depth + 1] ?? name));
-      warnOnce(lost, `${root}${steps.join("")} is ${lost}, which JSON cannot hold; ${outcomeOf(this, part)}`);
-    }
-    if (isObject) {
-      holders.push(part);
-      names.push(name);
-    }
-    return part;
-  });
+/** What JSON cannot hold, and where it is. */
+interface Loss {
+  what: string;
+  path: string;
+}
+
+/** `root` names the value in errors. A field that is `undefined` is left out, unless `needsAllFields`. */
+export function encodeJson(value: unknown, root: string, needsAllFields = false): string {
+  // A replacer would cost several times as much as a separate walk. This call also refuses cycles, so the walk ends.
+  const encoded: string | undefined = JSON.stringify(value);
   if (encoded === undefined) throw new TypeError(`JSON has no form for a value of type ${typeof value}`);
-  return encoded;
+  const loss = findLoss(value, needsAllFields);
+  if (!loss) return encoded;
+  const remedy = "convert it to an array, a plain object, a string, a finite number or null";
+  throw new TypeError(`${root}${loss.path} is ${loss.what}, which JSON cannot hold; ${remedy}`);
 }
 
-/** `part` is the field `name` of `holder`, after its `toJSON`. */
-function lossOf(holder: Holder, name: string, part: unknown): string | undefined {
-  switch (typeof part) {
-    case "number":
-      return Number.isFinite(part) ? undefined : String(part);
-    case "undefined":
-      // A field that is left out reads as `undefined` again.
-      return Array.isArray(holder) ? "undefined" : undefined;
-    case "function":
-    case "symbol":
-      return `a ${typeof part}`;
-    case "object":
-      if (part === null) return kindOf(holder[name]) === "Date" ? "an invalid Date" : undefined;
-      return Array.isArray(part) ? undefined : lossOfObject(part, holder, name);
-    default:
-      return undefined;
-  }
-}
-
-function lossOfObject(part: object, holder: Holder, name: string): string | undefined {
-  const prototype: unknown = Object.getPrototypeOf(part);
-  // The prototype of a plain object has none itself, in any realm.
-  if (prototype === null || Object.getPrototypeOf(prototype) === null) {
-    return (part as Holder).type === "Buffer" && ArrayBuffer.isView(holder[name]) ? "a Buffer" : undefined;
-  }
-  if (ArrayBuffer.isView(part)) return "a typed array";
-  const kind = kindOf(part);
-  if (kind === "Number") return lossOf(holder, name, Number(part));
-  if (kind === "String" || kind === "Boolean") return undefined;
-  if (OPAQUE.test(kind)) return `${/^[AE]/.test(kind) ? "an" : "a"} ${kind}`;
-  return Object.keys(part).length === 0 ? "an object without public fields" : undefined;
-}
-
-function outcomeOf(holder: Holder, part: unknown): string {
-  if (typeof part === "object" && part !== null && kindOf(part) !== "Number") return "it becomes a plain object";
-  const isLeftOut = !Array.isArray(holder) && (typeof part === "function" || typeof part === "symbol");
-  return isLeftOut ? "it is left out" : "it becomes null";
+/** The prototype of a plain object has none itself, in any realm. */
+export function isPlain(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
 /** Unlike `instanceof`, this also works for values of another realm, such as a test runner's. */
-function kindOf(value: unknown): string {
+export function kindOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 
-function stepOf(holder: unknown, name: string): string {
-  if (Array.isArray(holder)) return `[${name}]`;
-  return IDENTIFIER.test(name) ? `.${name}` : `[${JSON.stringify(name)}]`;
+function findLoss(value: unknown, needsAllFields: boolean, isConverted = false): Loss | undefined {
+  if (typeof value === "string" || typeof value === "boolean" || value === null) return undefined;
+  if (typeof value === "number") return Number.isFinite(value) ? undefined : lossOf(String(value));
+  // `JSON.stringify` has accepted it, so the program has given it a `toJSON`.
+  if (typeof value === "bigint") return undefined;
+  if (typeof value !== "object") return lossOf(value === undefined ? "undefined" : `a ${typeof value}`);
+  const { toJSON } = value as Holder;
+  if (typeof toJSON === "function" && !isConverted) {
+    if (ArrayBuffer.isView(value)) return lossOf("a Buffer");
+    const isDate = toJSON === Date.prototype.toJSON || kindOf(value) === "Date";
+    if (isDate) return Number.isNaN((value as Date).getTime()) ? lossOf("an invalid Date") : undefined;
+    return findLoss(toJSON.call(value), needsAllFields, true);
+  }
+  if (Array.isArray(value)) {
+    for (let index = 0; index < value.length; index++) {
+      const loss = findLoss(value[index], needsAllFields);
+      if (loss) return { ...loss, path: `[${index}]${loss.path}` };
+    }
+    return undefined;
+  }
+  return (isPlain(value) ? undefined : lossOfInstance(value)) ?? findLossInFields(value as Holder, needsAllFields);
+}
+
+function findLossInFields(holder: Holder, needsAllFields: boolean): Loss | undefined {
+  for (const name of Object.keys(holder)) {
+    const field = holder[name];
+    // A field that is left out reads as `undefined` again.
+    if (field === undefined && !needsAllFields) continue;
+    const loss = findLoss(field, needsAllFields);
+    if (loss) return { ...loss, path: (IDENTIFIER.test(name) ? `.${name}` : `[${JSON.stringify(name)}]`) + loss.path };
+  }
+  return undefined;
+}
+
+function lossOfInstance(instance: object): Loss | undefined {
+  if (ArrayBuffer.isView(instance)) return lossOf("a typed array");
+  const kind = kindOf(instance);
+  if (kind === "Number") return findLoss(Number(instance), false);
+  if (kind === "String" || kind === "Boolean") return undefined;
+  if (OPAQUE.test(kind)) return lossOf(`${/^[AE]/.test(kind) ? "an" : "a"} ${kind}`);
+  return Object.keys(instance).length === 0 ? lossOf("an object without public fields") : undefined;
+}
+
+function lossOf(what: string): Loss {
+  return { what, path: "" };
 }

@@ -19,7 +19,7 @@ export interface ConnectOptions extends ClusterOptions {
 const CONNECT = { ...CLUSTER, tls: true, pipelining: true } satisfies Known<ConnectOptions>;
 
 /** Connects to the first node that answers, and learns the other members from it. */
-export function connect(options: ConnectOptions): Promise<Client> {
+export async function connect(options: ConnectOptions): Promise<Client> {
   checkOptions("connect", options, CONNECT);
   return Client.connect({ ...options, zone: options.zone ?? process.env.REJOIN_ZONE }, (url, origin) => {
     if (options.tls && !url.startsWith("https:"))

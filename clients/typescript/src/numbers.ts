@@ -3,10 +3,78 @@
 
 /** Strings are matched too, so that digits inside them are not. */
 export const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const REMEDY = "use a codec of your own";
 const TOKEN_OR_STRUCTURE = new RegExp(`${TOKEN.source}|[{}[\\]:]`, "g");
+/** These two may also match inside a string. A double holds every number of up to 15 digits, within its range. */
+const LONG_INTEGER = /(?:^|[\s:,[-])\d{16}/;
+const LONG_NUMBER = /(?:^|[\s:,[-])\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/;
+
+/** Whether reading this JSON may round one of its numbers. */
+export function mayBeRounded(json: string): boolean {
+  return LONG_NUMBER.test(json);
+}
+
+export function hasLongInteger(json: string): boolean {
+  return LONG_INTEGER.test(json);
+}
+
+/** The numbers of the documents that were read, by the doubles that they were read as. */
+export class Digits {
+  readonly #originals: string[];
+  #literals: Map<number, string[]> | undefined;
+
+  constructor(originals: string[]) {
+    this.#originals = originals;
+  }
+
+  /**
+   * Undoes the rounding of long numbers, wherever they have moved. Throws a `RangeError` for an integer beyond 2^53 that
+   * none of the originals has, because it may have been rounded somewhere else.
+   */
+  restore(json: string): string {
+    return (this.#originals.length > 0 ? mayBeRounded(json) : hasLongInteger(json)) ? this.restoreAll(json) : json;
+  }
+
+  /** As `restore`, also for numbers that rounding has made short, such as the 1 of 1.00000000000000000001. */
+  restoreAll(json: string): string {
+    this.#literals ??= this.#index();
+    const literals = this.#literals;
+    return json.replace(TOKEN, (token) => {
+      if (token[0] === '"') return token;
+      const read = Number(token);
+      const [literal, other] = literals.get(read) ?? [];
+      if (other !== undefined)
+        throw new RangeError(`a JavaScript number cannot tell ${literal} from ${other}; ${REMEDY}`);
+      if (literal !== undefined) return isSameNumber(literal, token) ? token : literal;
+      if (Math.abs(read) <= Number.MAX_SAFE_INTEGER || token.includes("e")) return token;
+      const remedy = "write it to the key that this client read it from, as a string, or in JSON text of your own";
+      throw new RangeError(`${token} is beyond 2^53, so it may have been rounded; ${remedy}`);
+    });
+  }
+
+  #index(): Map<number, string[]> {
+    const literals = new Map<number, string[]>();
+    for (const literal of this.#originals.flatMap(numbersOf)) {
+      const read = Number(literal);
+      const known = literals.get(read);
+      if (!known) literals.set(read, [literal]);
+      // Two are enough to show that a number is ambiguous.
+      else if (!isSameNumber(known[0] as string, literal)) known[1] ??= literal;
+    }
+    return literals;
+  }
+}
+
+function numbersOf(json: string): string[] {
+  return (json.match(TOKEN) ?? []).filter((token) => token[0] !== '"');
+}
+
+function isSameNumber(one: string, other: string): boolean {
+  return one === other || exactly(one) === exactly(other);
+}
 
 /** The same text for all spellings of one decimal number. */
-function exactly(literal: string): string {
+export function exactly(literal: string): string {
   const [, sign = "", whole = "", fraction = "", exponent = "0"] =
     /^(-?)(\d+)(?:\.(\d+))?(?:e(.+))?$/i.exec(literal) ?? [];
   const digits = (whole + fraction).replace(/^0+/, "");
@@ -17,31 +85,17 @@ function exactly(literal: string): string {
 
 /** Writes each number of `document` as the originals have it. */
 export function restoreNumbers(document: string, originals: string[]): string {
-  return restoreSpellings(restoreDigits(document, originals), originals);
-}
-
-/** Where reading has rounded a number, wherever it has moved. */
-function restoreDigits(document: string, originals: string[]): string {
-  const sources = new Map<number, Map<string, string>>();
-  for (const literal of originals.flatMap((original) => original.match(TOKEN) ?? [])) {
-    if (literal.startsWith('"')) continue;
+  for (const literal of originals.flatMap(numbersOf)) {
     const read = Number(literal);
     if (!Number.isFinite(read) || (read === 0 && exactly(literal) !== "0")) {
-      throw new RangeError(`a JavaScript number cannot hold ${literal}; use a codec of your own`);
+      throw new RangeError(`a JavaScript number cannot hold ${literal}; ${REMEDY}`);
     }
-    sources.set(read, (sources.get(read) ?? new Map<string, string>()).set(exactly(literal), literal));
   }
-  return document.replace(TOKEN, (token) => {
-    const [literal = token, other] = sources.get(Number(token))?.values() ?? [];
-    if (other !== undefined) {
-      throw new RangeError(`a JavaScript number cannot tell ${literal} from ${other}; use a codec of your own`);
-    }
-    return exactly(literal) === exactly(token) ? token : literal;
-  });
+  return restoreSpellings(new Digits(originals).restoreAll(document), originals);
 }
 
 /** Where a field has the same number as before. A new `1` in another field does not become `1.0`. */
-function restoreSpellings(document: string, originals: string[]): string {
+export function restoreSpellings(document: string, originals: string[]): string {
   const paths = new Map<string, number>();
   const spellings = new Map<string, string[]>();
   for (const original of originals) {

@@ -1,39 +1,40 @@
 // Builds saves: the writes of a bucket that merges edits, which name the document that they started from.
 //
-// Invariant: a context is sent only with the documents that came with it.
+// Invariant: a context is sent only with the documents that came with it, and those go as they are stored.
 
 import { randomRequestId } from "./apply.js";
-import { type Codec, text } from "./codec.js";
+import { type Codec, decodeText, encodeText, isJsonCodec, snapshotOf } from "./codec.js";
+import { RefusedError } from "./errors.js";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
-import { align, isSame } from "./round-trip.js";
-import { type Context, encodeContext, type Key } from "./values.js";
+import type { Layout } from "./layout.js";
+import { Digits, hasLongInteger } from "./numbers.js";
+import { patch } from "./patch.js";
+import { type Context, contextOf } from "./values.js";
 
 export interface Save {
   context: Context;
-  requestId: Key;
-  operation: Uint8Array;
-  to: Uint8Array;
+  requestId: string;
+  from: string;
+  to: string;
   /** The encoding of the value that `to` was made from. */
-  edited: Uint8Array;
+  edited: string;
+  /** `from` is no stored document, but the codec's defaults. */
+  isFromDefaults: boolean;
 }
 
 /** What a writer has read or written last: no document, one, or siblings. */
 export class Base {
-  readonly documents: Uint8Array[];
-  /** How the application's copy of the first document encodes, if that is known. */
-  readonly seen: Uint8Array | undefined;
   /** That of the save from here, so that repeating it after an unknown outcome counts once. */
-  #requestId: Key | undefined;
+  #requestId: string | undefined;
+  /** Kept for such a repeat too, because a codec's defaults may differ each time. */
+  #defaults: string | undefined;
 
   constructor(
     readonly context: Context,
-    documents: Uint8Array[],
-    seen?: Uint8Array,
-  ) {
-    // Copies, because the codec `bytes` hands the originals to the application.
-    this.documents = documents.map((document) => new Uint8Array(document));
-    this.seen = seen && new Uint8Array(seen);
-  }
+    readonly documents: string[],
+    /** How the application's copy of the first document, or of `{}`, encoded when it was shown, if that is known. */
+    readonly seen?: string,
+  ) {}
 
   get sizeBytes(): number {
     return this.documents.reduce((sum, { length }) => sum + length, this.seen?.length ?? 0);
@@ -42,38 +43,69 @@ export class Base {
   /** Whether a put starts from here, and asks for nothing that only a put does. */
   canSave<T>(put: PutRequest, codec: Codec<T>): boolean {
     return (
-      isSame(put.context, encodeContext(this.context)) &&
+      contextOf(put.context) === this.context &&
       put.condition !== Condition.IF_PRESENT &&
       Object.keys(put.metadata).length === 0 &&
       ["", "application/json", codec.contentType].includes(put.contentType)
     );
   }
 
-  save<T>(edited: Uint8Array, codec: Codec<T>): Save {
+  save<T>(edited: string, codec: Codec<T>, layout: Layout): Save {
     const { context, documents } = this;
-    const roundTrip = (document: Uint8Array) => codec.encode(codec.decode(document));
-    const restored = (document: Uint8Array) => codec.restore?.(document, documents) ?? document;
-    let from = text.encode("null");
-    let to = edited;
-    if (documents.length > 1) {
-      const siblings = documents.flatMap((sibling) => [",", restored(roundTrip(sibling))]);
-      from = concat("[", ...siblings.slice(1), "]");
-      to = restored(edited);
-    } else if (documents[0]) {
-      [from, to] = align(documents[0], this.seen ?? roundTrip(documents[0]), edited, codec);
-    }
+    const digits = isJsonCodec(codec) ? new Digits(documents) : undefined;
+    const keepDigits = (json: string) => digits?.restore(json) ?? json;
     this.#requestId ??= randomRequestId();
-    return { context, requestId: this.#requestId, operation: concat('{"from":', from, ',"to":', to, "}"), to, edited };
+    const save = { context, requestId: this.#requestId, edited, isFromDefaults: false };
+    const [stored, ...others] = documents;
+    if (stored === undefined) {
+      this.#defaults ??= this.seen ?? defaultsOf(codec);
+      const defaults = this.#defaults;
+      const isFromDefaults = defaults !== undefined && defaults !== "{}";
+      return { ...save, isFromDefaults, from: isFromDefaults ? defaults : "null", to: keepDigits(edited) };
+    }
+    const from = others.length > 0 ? `[${documents.join()}]` : stored;
+    const seen = this.seen ?? roundTrip(stored, codec);
+    if (seen === stored && others.length === 0 && !(digits && hasLongInteger(edited)))
+      return { ...save, from, to: edited };
+    // It is for the node to refuse what is not JSON.
+    if (!digits && ![stored, seen, edited].every(isJson)) return { ...save, from, to: edited };
+    const rivals = others.map((other) => ({ stored: other.trim(), seen: roundTrip(other, codec).trim() }));
+    const place = { path: "value", layout, rivals, keepDigits };
+    return { ...save, from, to: patch({ stored: stored.trim(), seen: seen.trim() }, edited.trim(), place) ?? stored };
   }
 }
 
-function concat(...parts: (string | Uint8Array)[]): Uint8Array {
-  const encoded = parts.map((part) => (typeof part === "string" ? text.encode(part) : part));
-  const all = new Uint8Array(encoded.reduce((sum, { length }) => sum + length, 0));
-  let offset = 0;
-  for (const part of encoded) {
-    all.set(part, offset);
-    offset += part.length;
+/** Sends a save. A node of 0.5.0 takes defaults for a document that is gone, and then gets the save without them. */
+export async function sendSave<Reply>(
+  save: Save,
+  send: (operation: string, save: Save) => Promise<Reply>,
+): Promise<Reply> {
+  try {
+    return await send(`{"from":${save.from},"to":${save.to}}`, save);
+  } catch (error) {
+    if (!(save.isFromDefaults && error instanceof RefusedError && error.reason === "DOCUMENT_GONE")) throw error;
+    // The id is derived, so that a session's repeat after an unknown outcome arrives at the same one.
+    return sendSave({ ...save, from: "null", isFromDefaults: false, requestId: `${save.requestId}+` }, send);
   }
-  return all;
+}
+
+export function roundTrip<T>(document: string, codec: Codec<T>): string {
+  return snapshotOf(codec, decodeText(codec, document));
+}
+
+function defaultsOf<T>(codec: Codec<T>): string | undefined {
+  try {
+    return encodeText(codec, decodeText(codec, "{}"));
+  } catch {
+    return undefined;
+  }
+}
+
+function isJson(document: string): boolean {
+  try {
+    JSON.parse(document);
+    return true;
+  } catch {
+    return false;
+  }
 }

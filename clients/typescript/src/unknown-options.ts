@@ -1,8 +1,4 @@
-// Warns of options that a call does not have, which only a type checker would notice otherwise.
-//
-// Invariant: it never throws, and changes no request.
-
-import { warnOnce } from "./warnings.js";
+// Refuses options that a call does not have, which only a type checker would notice otherwise.
 
 /** The names of a type's options. A list that lacks one, or has another, does not compile. */
 export type Known<Options> = Record<keyof Options, true>;
@@ -20,18 +16,17 @@ const MEANINGS: [RegExp, ...string[]][] = [
   [/^descending$/, "reverse"],
 ];
 
-/** `call` names the call in the warning. */
+/** `call` names the call in the `TypeError`. */
 export function checkOptions(call: string, options: unknown, known: Readonly<Record<string, true>>): void {
   if (options === undefined || options === null) return;
-  if (typeof options !== "object") {
-    warnOnce(call, `the options of ${call} must be an object, not a ${typeof options}`);
-    return;
-  }
-  for (const name in options) {
+  if (typeof options !== "object")
+    throw new TypeError(`the options of ${call} must be an object, not a ${typeof options}`);
+  // Only its own fields count, so that an `AbortController` can stand for `{ signal }`.
+  for (const name of Object.keys(options)) {
     if (known[name] === true || (options as Record<string, unknown>)[name] === undefined) continue;
     const meant = meaningOf(name, Object.keys(known));
     const advice = meant ? `did you mean \`${meant}\`?` : `it has ${Object.keys(known).sort().join(", ")}`;
-    warnOnce(call, `${call} has no option \`${name}\`; ${advice}`);
+    throw new TypeError(`${call} has no option \`${name}\`; ${advice}`);
   }
 }
 

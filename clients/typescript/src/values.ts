@@ -7,6 +7,7 @@ import { type Codec, text } from "./codec.js";
 import { RefusedError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import { encodeJson } from "./json-encoder.js";
+import { Digits } from "./numbers.js";
 
 /** 1 to 4096 bytes. A string stands for its UTF-8. */
 export type Key = string | Uint8Array;
@@ -127,13 +128,9 @@ export function encodeKey(key: Key): Uint8Array {
 /** An object as JSON; text and bytes as they are. Nodes recognise a retry by these bytes, so they must not change. */
 export function encodeOperation(operation: object | string | Uint8Array): Uint8Array {
   if (operation instanceof Uint8Array) return operation;
-  return text.encode(typeof operation === "string" ? operation : encodeJson(operation, "operation", onlyJson));
-}
-
-/** `JSON.stringify` would drop `undefined` and turn `NaN` into `null`, which makes another operation. */
-function onlyJson(name: string, value: unknown): void {
-  const isLost = value === undefined || (typeof value === "number" && !Number.isFinite(value));
-  if (isLost) throw new TypeError(`an operation cannot hold ${value}, as "${name}" does`);
+  if (typeof operation === "string") return text.encode(operation);
+  // Without one of its fields, or with a rounded id, it would be another operation.
+  return text.encode(new Digits([]).restore(encodeJson(operation, "operation", true)));
 }
 
 /** Rounds up, because 0 means that the value never expires. */
@@ -164,6 +161,10 @@ export function textOrBytes(key: Uint8Array): Key {
   } catch {
     return key;
   }
+}
+
+export function contextOf(encoded: Uint8Array): Context {
+  return base64Encode(encoded, "url");
 }
 
 export function encodeContext(context: Context): Uint8Array {
@@ -230,7 +231,7 @@ export function appliedOf<T>(response: kv.ApplyResponse, codec: Codec<T>): Appli
 function seenBy(response: { context: Uint8Array } & Zones & Unconfirmed): { context: Context } & Zones & Unconfirmed {
   const { context, zones, isUnconfirmed } = response;
   return {
-    context: base64Encode(context, "url"),
+    context: contextOf(context),
     ...(zones?.length ? { zones } : {}),
     ...(isUnconfirmed ? { isUnconfirmed } : {}),
   };

@@ -1,6 +1,7 @@
 // The entry point for browsers, and for other platforms that have `fetch`: gRPC-Web and the HTTP API.
 
 import { Client } from "./client.js";
+import { checkNoProxyReadsToken } from "./environment-proxy.js";
 import { GrpcWebChannel } from "./grpc-web.js";
 import { CLUSTER } from "./known-options.js";
 import type { ClusterOptions } from "./nodes.js";
@@ -16,7 +17,10 @@ export interface ConnectOptions extends ClusterOptions {
 const CONNECT = { ...CLUSTER, fetch: true } satisfies Known<ConnectOptions>;
 
 /** Connects to the first node that answers. The page's origin must be among the nodes' `cors_origins`. */
-export function connect(options: ConnectOptions): Promise<Client> {
+export async function connect(options: ConnectOptions): Promise<Client> {
   checkOptions("connect", options, CONNECT);
-  return Client.connect(options, (url) => new GrpcWebChannel(url, options));
+  return Client.connect(options, (url) => {
+    if (options.token !== undefined && !options.fetch) checkNoProxyReadsToken(url);
+    return new GrpcWebChannel(url, options);
+  });
 }

@@ -41,8 +41,10 @@ for (const [name, connect] of Object.entries(transports)) {
           warn.mock.resetCalls();
           await client.createBucket(bucket, { ...given, ifAbsent: true });
           assert.equal(warn.mock.callCount(), 0);
-          await client.createBucket(bucket, { resolver: "grow-only-set", ifAbsent: true });
-          assert.match(warn.mock.calls[0]?.arguments[0], /not "grow-only-set"/);
+          await assert.rejects(client.createBucket(bucket, { resolver: "grow-only-set", ifAbsent: true }), {
+            reason: "BUCKET_DIFFERS",
+            message: /not "grow-only-set"/,
+          });
           await assert.rejects(client.createBucket(bucket, given), REFUSAL);
         }
       }

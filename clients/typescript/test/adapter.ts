@@ -9,6 +9,7 @@ import * as grpc from "../src/node.js";
 import type { BatchResult, Client, Codec, Key, Read, Session, WatchEvent, Written } from "../src/node.js";
 import * as web from "../src/web.js";
 import { fetchTrusting } from "./fetch.js";
+import { model, STEPS } from "./model.js";
 
 /** Its fields depend on `op`. */
 type Request = Record<string, any>;
@@ -29,6 +30,8 @@ const ERROR_CLASSES: Record<string, string> = {
 const clients = new Map<string, Client>();
 const sessions = new Map<string, Session>();
 const documents = new Map<string, grpc.OpenDocument<Request>>();
+/** Of each document: the value that it was opened with, and a copy of that. */
+const held = new Map<string, { kept: Request; copy: Request }>();
 const watches = new Map<string, AsyncIterator<WatchEvent | FeedEvent>>();
 
 const operations: Record<string, (request: Request) => Promise<object | void>> = {
@@ -50,6 +53,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       type,
       exact,
       edits: rest.edits,
+      ifAbsent: rest.if_absent,
       writeTokens: rest.write_tokens,
       collectionSeparator,
       replicasPerZone: rest.replicas_per_zone,
@@ -91,15 +95,18 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     const handle: Request = clients.get(client)![type as "counter"](bucket);
     return { view: (await handle[method](key, ...values)) ?? null };
   },
-  async open({ client, bucket, key, document }) {
-    documents.set(document, await clients.get(client)!.bucket(bucket, grpc.json<Request>()).open(key));
-    return documentReply(documents.get(document)!);
-  },
-  async edit({ document: name, set, remove = [], method }) {
+  open: async (request) => hold(request.document, await documentsOf(request).open(request.key)),
+  restore: async (request) => hold(request.document, documentsOf(request).restore(request.dump)),
+  async edit({ document: name, set, remove = [], steps = [], kept: isKept, method }) {
     const document = documents.get(name)!;
-    Object.assign(document.value, set);
-    for (const field of remove) delete document.value[field];
-    await document[method as "save"]();
+    const { kept, copy } = held.get(name)!;
+    if (isKept) document.value = kept;
+    const value = method === "save_copy" ? copy : document.value;
+    Object.assign(value, set);
+    for (const field of remove) delete value[field];
+    for (const [step, ...given] of steps) STEPS[step]!(value as never, ...(given as never[]));
+    if (method === "dump") return { dump: document.dump() };
+    await (method === "save_copy" ? document.saveCopy(copy) : document[method as "save"]());
     return documentReply(document);
   },
   async count_field({ client, bucket, key, field }) {
@@ -146,8 +153,9 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     batchReply(await bucketOf(request).batchGet(request.keys.map(latin1.encode), zonesOf(request)), readReply),
   async batch_put(request) {
     const items = request.items.map((item: Request) => ({
-      ...item,
       key: latin1.encode(item.key),
+      value: item.value,
+      context: item.context,
       omitValue: item.omit_value,
     }));
     return batchReply(await bucketOf(request).batchPut(items, zonesOf(request.items[0] ?? {})), writeReply);
@@ -190,6 +198,16 @@ async function forward(pages: AsyncIterable<grpc.ChangePage<string>>, events: Pa
   for await (const { changes } of pages) {
     for (const { key, kind } of changes) events.write({ kind: "changed", key, isLive: kind !== "absent" });
   }
+}
+
+function documentsOf({ client, bucket, model: isTyped }: Request) {
+  return clients.get(client)!.bucket(bucket, grpc.json<Request>(isTyped ? model.parse : undefined));
+}
+
+function hold(name: string, document: grpc.OpenDocument<Request>) {
+  documents.set(name, document);
+  held.set(name, { kept: document.value, copy: structuredClone(document.value) });
+  return documentReply(document);
 }
 
 function bucketOf({ client, session, bucket }: Request) {

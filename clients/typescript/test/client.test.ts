@@ -149,7 +149,7 @@ for (const [name, connect] of Object.entries(transports)) {
       assert.deepEqual({ seen, value, siblings }, { seen: [undefined, 10], value: 11, siblings: 1 });
     });
 
-    test("an update that is always overtaken fails if it is strict, and otherwise says that it left a sibling", async (t) => {
+    test("an update that is always overtaken fails, or says that it left a sibling if it is not strict", async (t) => {
       const rival = client.session().bucket(name, json<number>());
       // The first round of each update uses up its time. That of a request is not touched.
       const now = performance.now.bind(performance);
@@ -159,8 +159,8 @@ for (const [name, connect] of Object.entries(transports)) {
         await rival.put("contended", 1, { w: 3 });
         return ++rounds;
       };
-      await assert.rejects(numbers.update("contended", overtaken, { strict: true }), { reason: "CONDITION_FAILED" });
-      const { siblings, isUnconditional } = await numbers.update("contended", overtaken);
+      await assert.rejects(numbers.update("contended", overtaken), { reason: "CONDITION_FAILED" });
+      const { siblings, isUnconditional } = await numbers.update("contended", overtaken, { strict: false });
       assert.deepEqual({ rounds, siblings, isUnconditional }, { rounds: 1 + 33, siblings: 2, isUnconditional: true });
     });
 

@@ -52,7 +52,7 @@ test("what a codec rounds, drops or adds is no change", async () => {
       document.value = change(document.value);
       await document.save();
       document.value.ids.shift();
-      await assert.rejects(document.save(), /cannot tell/);
+      await assert.rejects(document.save(), { reason: "UNCLEAR_EDIT" });
     },
   };
   for (const [key, edit] of Object.entries(ways)) {
@@ -60,4 +60,37 @@ test("what a codec rounds, drops or adds is no change", async () => {
     await edit(key);
     assert.equal((await texts.open(key)).value, '{"ids":[9007199254740993,9007199254740992,3],"other":1.0,"set":1}');
   }
+});
+
+test("a session and an update that create a document leave other creators' values alone", async () => {
+  const codec = rejoin.json((value) => ({ theme: "light", size: 12, ...(value as object) }));
+  const [session, plain] = [client.session().bucket(name, codec), client.bucket(name, codec)];
+  await session.get("settings");
+  const late = await plain.open("settings");
+  await plain.update("settings", () => ({ theme: "dark", size: 12 }));
+  await session.put("settings", { theme: "light", size: 14 });
+  await late.save();
+  assert.deepEqual([late.value, late.siblings], [{ theme: "dark", size: 14 }, []]);
+  await late.delete();
+  late.value.size = 9;
+  await late.save();
+  assert.deepEqual(late.value, { theme: "light", size: 9 });
+});
+
+test("settling keeps what the codec drops, also of the sibling that is chosen", async () => {
+  const { context } = await texts.apply("settled", { to: { tags: [], other: 1 } });
+  for (const tag of ["a", "b"]) {
+    const to = `{"tags":[{"tag":"${tag}","id":9007199254740993}],"other":1}`;
+    await texts.apply("settled", `{"from":{"tags":[],"other":1},"to":${to}}`, { context });
+  }
+  const codec = rejoin.json((value) => ({
+    tags: (value as { tags: { tag: string }[] }).tags.map(({ tag }) => ({ tag })),
+  }));
+  const document = await client.bucket(name, codec).open("settled");
+  document.value = document.siblings[1] ?? assert.fail("no siblings");
+  const tag = document.value.tags[0]?.tag;
+  await document.settle();
+  const { value } = await texts.open("settled");
+  assert.deepEqual(JSON.parse(value), { tags: [{ tag, id: 2 ** 53 }], other: 1 });
+  assert.match(value, /9007199254740993/);
 });

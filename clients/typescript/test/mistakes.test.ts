@@ -28,67 +28,75 @@ function listen(t: TestContext): () => string[] {
 }
 
 for (const [transport, connect] of Object.entries(transports)) {
-  test(`every call warns once of an unknown option, and succeeds, over ${transport}`, async (t) => {
-    const warnings = listen(t);
-    let count = 0;
-    async function warns<T>(call: (unknown: object) => T): Promise<Awaited<T>> {
-      const name = `${transport}Unknown${count++}`;
-      const result = await call({ [name]: 1 });
-      const named = warnings().map((line) => line.includes(`has no option \`${name}\``));
-      assert.deepEqual(named, [true], String(call));
-      return result;
+  test(`every call refuses an unknown option, over ${transport}`, async (t) => {
+    async function refuses<T>(call: (options: object) => T): Promise<Awaited<T>> {
+      await assert.rejects(async () => call({ unknown: 1 }), /^TypeError: .* has no option `unknown`/, String(call));
+      return await call({});
     }
-    const client = await warns(connect);
+    const client = await refuses(connect);
     t.after(() => client.close());
     const [plain, typed, edited] = [randomUUID(), randomUUID(), randomUUID()];
-    await warns((o) => client.createBucket(plain, o));
-    await warns((o) =>
+    await refuses((o) => client.createBucket(plain, o));
+    await refuses((o) =>
       client.createBucket(randomUUID(), { resolver: { plugin: "shopping-cart", ...o }, edits: false }),
     );
-    await warns((o) => client.call(Buckets, (stub, attempt) => stub.describe({ bucket: plain }, attempt), o));
+    await refuses((o) => client.call(Buckets, (stub, attempt) => stub.describe({ bucket: plain }, attempt), o));
     await client.createBucket(typed, { type: "set" });
     await client.createBucket(edited, { edits: true });
 
     const bucket = client.bucket(plain, text);
-    await warns((o) => bucket.put("k", "v", o));
-    await warns((o) => bucket.get("k", o));
-    await warns((o) => bucket.update("k", () => "w", o));
-    await warns((o) => bucket.delete("k", o));
-    await warns((o) => bucket.batchGet(["k"], o));
-    await warns((o) => bucket.batchPut([{ key: "a", value: "v" }], o));
-    await warns((o) => bucket.batchPut([{ key: "b", value: "v", ...o }]));
-    await warns((o) => bucket.scan(o));
-    await warns((o) => bucket.keys(o));
-    await warns((o) => bucket.changes(o));
-    await warns((o) => bucket.resolver(o));
-    await warns((o) => bucket.watch(o));
+    await refuses((o) => bucket.put("k", "v", o));
+    await refuses((o) => bucket.get("k", o));
+    await refuses((o) => bucket.update("k", () => "w", o));
+    await refuses((o) => bucket.delete("k", o));
+    await refuses((o) => bucket.batchGet(["k"], o));
+    await refuses((o) => bucket.batchPut([{ key: "a", value: "v" }], o));
+    await refuses((o) => bucket.batchPut([{ key: "b", value: "v", ...o }]));
+    await refuses((o) => bucket.scan(o));
+    await refuses((o) => bucket.keys(o));
+    await refuses((o) => bucket.changes(o));
+    await refuses((o) => bucket.resolver(o));
+    await refuses((o) => bucket.watch(o));
 
     const set = client.set(typed);
-    await warns((o) => set.add("k", [1], o));
-    await warns((o) => set.get("k", o));
-    await warns((o) => set.size("k", o));
-    await warns((o) => set.bucket.batchApply([{ key: "k", operation: { add: [2] } }], o));
-    await warns((o) => set.bucket.batchApply([{ key: "k", operation: { add: [3] }, ...o }]));
+    await refuses((o) => set.add("k", [1], o));
+    await refuses((o) => set.get("k", o));
+    await refuses((o) => set.size("k", o));
+    await refuses((o) => set.bucket.batchApply([{ key: "k", operation: { add: [2] } }], o));
+    await refuses((o) => set.bucket.batchApply([{ key: "k", operation: { add: [3] }, ...o }]));
 
-    const document = await warns((o) => client.bucket(edited, json<{ a?: number }>()).open("k", o));
+    const document = await refuses((o) => client.bucket(edited, json<{ a?: number }>()).open("k", o));
     document.value.a = 1;
-    await warns((o) => document.save(o));
-    await warns((o) => document.settle(o));
-    await warns((o) => document.reload(o));
-    await warns((o) => document.delete(o));
+    await refuses((o) => document.save(o));
+    await refuses((o) => document.settle(o));
+    await refuses((o) => document.saveCopy({ a: 2 }, o));
+    await refuses((o) => document.reload(o));
+    await refuses((o) => document.delete(o));
   });
 }
 
-test("a warning names the option that was meant, and is not repeated", async (t) => {
-  const warnings = listen(t);
+test("the error names the option that was meant, and nothing is stored", async (t) => {
   const client = await transports.grpc({});
   t.after(() => client.close());
   const bucket = client.bucket(randomUUID(), text);
   await client.createBucket(bucket.name);
-  const mistakes: object = { ifAbsent: true, ttl: 5, contxet: "", content_type: "a/b", absentValue: undefined };
-  for (const key of ["a", "b"]) await bucket.put(key, "v", mistakes);
-  const meant = warnings().map((line) => /did you mean `(.*)`/.exec(line)?.[1]);
-  assert.deepEqual(meant, ['onlyIf: "absent"', "ttlMs", "context", "contentType"]);
+  const meanings = { ifAbsent: 'onlyIf: "absent"', ttl: "ttlMs", contxet: "context", content_type: "contentType" };
+  for (const [name, meant] of Object.entries(meanings)) {
+    await assert.rejects(bucket.put("k", "v", { [name]: 1 }), { message: new RegExp(`did you mean \`${meant}\``) });
+  }
+  assert.equal((await bucket.get("k", { absentValue: undefined } as object)).kind, "absent");
+});
+
+test("a token without TLS does not go to a platform's fetch that uses a proxy", async (t) => {
+  const { env } = process;
+  t.after(() => Object.assign(process, { env }));
+  const fetched = t.mock.method(globalThis, "fetch", async () => new Response(null, { status: 503 }));
+  const connect = () => web.connect({ nodes: "http://127.0.0.1:1", token: "secret", timeoutMs: 100 });
+  process.env = { NODE_USE_ENV_PROXY: "1", http_proxy: "http://proxy.invalid" };
+  await assert.rejects(connect(), /through the proxy in http_proxy/);
+  assert.equal(fetched.mock.callCount(), 0);
+  process.env.no_proxy = "localhost, 127.0.0.1";
+  await assert.rejects(connect(), { name: "UnavailableError" });
 });
 
 test("an existing bucket warns that it keeps its earlier rule", async (t) => {
@@ -106,23 +114,19 @@ test("an existing bucket warns that it keeps its earlier rule", async (t) => {
   }
 });
 
-test("each loss in JSON is named with its path, and the bytes stay the same", (t) => {
-  const warnings = listen(t);
+test("each loss in JSON is refused with its path", () => {
   const objects = [new Set([1]), new Map(), /a/, new Error("e"), new Date(NaN), Uint8Array.of(1), Buffer.of(1)];
   const others = [new URLSearchParams("a=1"), Object(NaN), { toJSON: () => new Set() }];
   for (const [index, lost] of [NaN, Infinity, undefined, () => 1, Symbol(), ...objects, ...others].entries()) {
     const value = { before: { a: [{}] }, [`f${index}`]: [0, lost] };
-    assert.equal(text.decode(json().encode(value)), JSON.stringify(value));
-    const paths = warnings().map((line) => line.split(" ")[1]);
-    assert.deepEqual(paths, [`value.f${index}[1]`]);
+    assert.throws(() => json().encode(value), new RegExp(`^TypeError: value.f${index}\\[1\\] is `));
   }
-  encodeOperation({ add: new Set([1]) });
-  assert.match(warnings().join(), /operation\.add is a Set/);
+  assert.throws(() => encodeOperation({ add: new Set([1]) }), /operation\.add is a Set/);
+  assert.throws(() => encodeOperation({ add: undefined }), /operation\.add is undefined/);
+  assert.throws(() => text.encode("😀".slice(0, 1)), /surrogate/);
   const point = new (class {
     x = 1;
   })();
-  json().encode({ absent: undefined, at: new Date(), point, empty: {}, bare: Object.create(null), none: null });
-  assert.deepEqual(warnings(), []);
-  json().encode(Array(1000).fill(-Infinity));
-  assert.equal(warnings().length, 32);
+  const value = { absent: undefined, at: new Date(), point, empty: {}, bare: Object.create(null), none: null };
+  assert.equal(text.decode(json().encode(value)), JSON.stringify(value));
 });

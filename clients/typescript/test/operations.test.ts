@@ -49,9 +49,32 @@ for (const [transport, client] of Object.entries(clients)) {
       assert.equal(await stored("kept"), `{"paid":1,${kept}`);
       for (const refused of ['{"ids":[9007199254740992,9007199254740993]}', '{"far":1e400}', '{"near":1e-400}']) {
         await texts.put(refused, refused);
-        await assert.rejects(pay(refused), RangeError);
+        await assert.rejects(pay(refused), refused.includes("far") ? /value\.far is Infinity/ : RangeError);
         assert.equal(await stored(refused), refused);
       }
+    });
+
+    test("a put keeps the long numbers that a get has rounded, and refuses those from elsewhere", async () => {
+      const name = await newBucket();
+      const texts = client.bucket(name, rejoin.text);
+      const orders = () => client.bucket(name, rejoin.json<object>());
+      const kept = '"id":9007199254740993,"rate":0.12345678901234567890123}';
+      await texts.put("k", `{${kept}`);
+      const read = await orders().get("k");
+      assert(read.kind === "value");
+      const { context } = await orders().put("k", { n: 1, ...read.value }, { context: read.context });
+      await orders().batchPut([{ key: "k", value: { n: 2, ...read.value }, context }]);
+      const stored = await texts.get("k");
+      assert.equal(stored.kind === "value" && stored.value, `{"n":2,${kept}`);
+      await texts.put("scanned", `{${kept}`, { w: 3 });
+      for await (const entry of orders().scan({ prefix: "scanned" })) {
+        if (entry.kind === "value") await orders().put(entry.key, { n: 3, ...entry.value }, { context: entry.context });
+      }
+      const scanned = await texts.get("scanned");
+      assert.equal(scanned.kind === "value" && scanned.value, `{"n":3,${kept}`);
+      await assert.rejects(orders().put("copy", read.value), /9007199254740992 is beyond 2\^53/);
+      await assert.rejects(orders().apply("k", { from: read.value, to: {} }, { context }), RangeError);
+      await orders().put("float", { mol: 6.02e23, third: 1 / 3, note: ":9007199254740993" });
     });
 
     test("an update keeps the spelling of the numbers that it leaves in their fields", async () => {
@@ -66,7 +89,7 @@ for (const [transport, client] of Object.entries(clients)) {
       assert.equal(read.kind === "value" && read.value, `{"paid":1,"sizes":[0,1.0,2.0],"rate":4,${kept}`);
     });
 
-    test("an existing bucket is accepted, with a warning of each given property that it does not have", async (t) => {
+    test("an existing bucket is refused if it lacks a rule, and warns of other properties", async (t) => {
       const warn = t.mock.method(console, "warn", () => {});
       const given = { type: "counter", exact: false, n: 3, ttlMs: 60_000, ack: "durable", changesMs: 0 } as const;
       const typed = await newBucket(given);
@@ -74,13 +97,20 @@ for (const [transport, client] of Object.entries(clients)) {
       await client.createBucket(typed, { ...given, ifAbsent: true });
       await client.createBucket(merged, { resolver: "shopping-cart", edits: false, exact: false, ifAbsent: true });
       assert.equal(warn.mock.callCount(), 0);
-      for (const [name, options, warning] of [
+      for (const [name, options, message] of [
         [typed, { type: "set" }, /type="counter", not "set"/],
         [typed, { type: "counter", exact: true, n: 2 }, /n=3, not 2; exact=false, not true/],
-        [typed, { requestIds: "shared" }, /requestIds="per-caller", not "shared"/],
-        [typed, { ttlMs: 0, collectionSeparator: "/" }, /ttlMs="60000", not "0"; collectionSeparator=null, not "\/"/],
+        [merged, { type: "counter" }, /type=/],
+        [merged, { edits: true }, /edits=.*, not true/],
         [merged, { resolver: "grow-only-set" }, /resolver.plugin="shopping-cart", not "grow-only-set"/],
         [merged, { validator: "cart-validator" }, /validator.plugin="", not "cart-validator"/],
+      ] as const) {
+        const refusal = { name: "RefusedError", reason: "BUCKET_DIFFERS", message };
+        await assert.rejects(client.createBucket(name, { ...options, ifAbsent: true }), refusal);
+      }
+      for (const [name, options, warning] of [
+        [typed, { requestIds: "shared" }, /requestIds="per-caller", not "shared"/],
+        [typed, { ttlMs: 0, collectionSeparator: "/" }, /ttlMs="60000", not "0"; collectionSeparator=null, not "\/"/],
       ] as const) {
         warn.mock.resetCalls();
         await client.createBucket(name, { ...options, ifAbsent: true });
@@ -151,7 +181,7 @@ for (const [transport, client] of Object.entries(clients)) {
         );
       });
 
-      test(`a ${way} checks applyIf, refuses a context alone, and ignores onlyIf`, async () => {
+      test(`a ${way} checks applyIf, and refuses a context alone or onlyIf`, async () => {
         const apply = await newKey();
         await assert.rejects(apply({ applyIf: "present" }), FAILED);
         const { context } = await apply({ applyIf: "absent" });
@@ -160,7 +190,8 @@ for (const [transport, client] of Object.entries(clients)) {
         await assert.rejects(apply({ applyIf: "unchanged", context }), FAILED);
         await assert.rejects(apply({ context }), { reason: "BAD_CONDITION" });
         const forPut: rejoin.PutOptions = { onlyIf: "absent" };
-        assert.equal((await apply(forPut)).view, 3);
+        await assert.rejects(apply(forPut), /did you mean `applyIf`/);
+        assert.equal((await apply({})).view, 3);
       });
     }
 
@@ -214,13 +245,14 @@ for (const [transport, client] of Object.entries(clients)) {
       assert.equal((await notes.get("k")).kind, "value");
     });
 
-    test("an update and a whole batch of puts ignore a request id", async () => {
+    test("an update and a whole batch of puts refuse a request id", async () => {
       const notes = client.bucket(await newBucket(), rejoin.text);
       const shared: rejoin.ApplyOptions = { requestId: "one" };
-      for (const value of ["a", "b"]) {
-        assert.equal((await notes.update("updated", () => value, shared)).isReplayed, false);
-        assert.equal(onlyResult(await notes.batchPut([{ key: "batched", value }], shared)).isReplayed, false);
-      }
+      await assert.rejects(
+        notes.update("updated", () => "a", shared),
+        /no option `requestId`/,
+      );
+      await assert.rejects(notes.batchPut([{ key: "batched", value: "a" }], shared), /no option `requestId`/);
     });
 
     test("a handle sends the bytes that other callers can repeat", async () => {

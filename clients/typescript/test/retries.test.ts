@@ -144,7 +144,11 @@ test("a node that hangs leaves a get time for the next", async (t) => {
 
 test("a request is repeated while a node compiles its plugin", async (t) => {
   const { nodes } = await serve(t);
-  const info = { code: Code.FailedPrecondition, reason: "STAGING", metadata: { outcome: "not-stored" } };
+  const info = {
+    code: Code.FailedPrecondition,
+    reason: "STAGING",
+    metadata: { outcome: "not-stored", retry: "later" },
+  };
   let attempts = 0;
   await nodes.call({ effect: "write" }, async () => {
     if (++attempts <= 3) throw new NodeStatus("still compiling", info);

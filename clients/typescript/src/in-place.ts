@@ -1,0 +1,159 @@
+// Makes an application's value equal to a newer one by changing its objects, so that references to them stay current.
+//
+// Invariant: an object that is frozen, or that other parts or documents may share, is replaced and never changed.
+
+import { isPlain, kindOf } from "./json-encoder.js";
+import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
+import { Pairs } from "./pairs.js";
+
+type Fields = Record<string, unknown>;
+
+export class InPlaceMerge {
+  /** An instance of a class was kept. Its private fields, which a merge cannot see, may be out of date. */
+  hasKeptInstance = false;
+  /** The result is not the root as it was. */
+  isChanged = false;
+  readonly #root: unknown;
+  readonly #others: () => unknown[];
+  #shared: Set<unknown> | undefined;
+
+  /** `others` returns values that may share parts with `root`, such as the defaults of its type. */
+  constructor(root: unknown, others: () => unknown[]) {
+    this.#root = root;
+    this.#others = others;
+  }
+
+  /** Returns the root, or `source` if that cannot be changed. */
+  merge(source: unknown, layout: Layout): unknown {
+    this.isChanged = !this.#isEqual(this.#root, source);
+    return this.isChanged ? this.#merge(this.#root, source, layout) : this.#root;
+  }
+
+  #merge(target: unknown, source: unknown, layout: Layout): unknown {
+    if (!isAlike(target, source)) return source;
+    if (this.#isEqual(target, source)) return target;
+    if (!Object.isExtensible(target) || Object.isFrozen(source) || this.#isShared(target)) return source;
+    if (Array.isArray(target)) this.#mergeItems(target, source as unknown[], layout);
+    else if (target instanceof Map) this.#mergeEntries(target, source as typeof target, layout);
+    else if (target instanceof Set) {
+      target.clear();
+      for (const member of source as typeof target) target.add(member);
+    } else if (isPlain(target) || target === this.#root ? kindOf(target) === "Object" : isRecord(target)) {
+      this.hasKeptInstance ||= !isPlain(target);
+      return this.#mergeFields(target as Fields, source as Fields, layout) ? target : source;
+    } else return source;
+    return target;
+  }
+
+  /** Returns false if the object has refused a change. */
+  #mergeFields(target: Fields, source: Fields, layout: Layout): boolean {
+    const isCleared = Object.keys(target).every(
+      (name) => Object.hasOwn(source, name) || Reflect.deleteProperty(target, name),
+    );
+    const mergeField = (name: string) => {
+      // Assigning a new field named `__proto__` would replace the prototype.
+      if (!Object.hasOwn(target, name) && name in target) {
+        return Reflect.defineProperty(target, name, Object.getOwnPropertyDescriptor(source, name) ?? {});
+      }
+      const merged = this.#merge(target[name], source[name], layoutOfField(layout, name));
+      return (merged === target[name] && name in target) || Reflect.set(target, name, merged);
+    };
+    return isCleared && Object.keys(source).every(mergeField);
+  }
+
+  #mergeEntries(target: Map<unknown, unknown>, source: Map<unknown, unknown>, layout: Layout): void {
+    for (const key of target.keys()) if (!source.has(key)) target.delete(key);
+    for (const [key, value] of source) {
+      target.set(key, this.#merge(target.get(key), value, layoutOfField(layout, String(key))));
+    }
+  }
+
+  #mergeItems(target: unknown[], source: unknown[], layout: Layout): void {
+    const old = [...target];
+    const pairs = new Pairs(old.length, source.length, (one, other) => this.#isEqual(old[one], source[other]));
+    const differing = new Set(pairs.newLeft);
+    const pairBy = (keyOf: (item: unknown, index: number) => unknown) =>
+      pairs.byKey(
+        (index) => keyOf(old[index], index),
+        (index) => keyOf(source[index], index),
+      );
+    const idOf = (item: unknown) => (isObject(item) ? keyOf((item as Fields)[idFieldOf(layout) ?? "id"]) : undefined);
+    pairBy(idOf);
+    pairBy((item) => (isObject(item) ? keyOf(item) : undefined));
+    // Items with different ids, or different members of a set, are not versions of each other.
+    if (layout !== "set") pairBy((item, index) => (idOf(item) === undefined ? index : undefined));
+    for (let index = 0; index < source.length; index++) {
+      const kept = old[pairs.partners[index] as number];
+      target[index] = differing.has(index) ? this.#merge(kept, source[index], layoutOfItems(layout)) : kept;
+    }
+    target.length = source.length;
+  }
+
+  #isEqual(one: unknown, other: unknown): boolean {
+    if (one === other) return true;
+    if (!isAlike(one, other)) return false;
+    if (Array.isArray(one)) {
+      const items = other as unknown[];
+      return one.length === items.length && one.every((item, index) => this.#isEqual(item, items[index]));
+    }
+    if (one instanceof Date) return one.getTime() === (other as Date).getTime();
+    if (!isPlain(one)) {
+      if (!isRecord(one)) return false;
+      this.hasKeptInstance = true;
+    }
+    let unmatched = Object.keys(other as Fields).length;
+    for (const name in one) {
+      const field = (other as Fields)[name];
+      if (field === undefined ? !(name in (other as Fields)) : !this.#isEqual((one as Fields)[name], field))
+        return false;
+      if (field === undefined && (one as Fields)[name] !== undefined) return false;
+      unmatched--;
+    }
+    return unmatched === 0;
+  }
+
+  #isShared(target: object): boolean {
+    if (target === this.#root) return false;
+    this.#shared ??= repeatedIn([this.#root, ...this.#others()]);
+    return this.#shared.has(target);
+  }
+}
+
+/** The objects that can be reached in more than one way. */
+function repeatedIn(values: unknown[]): Set<unknown> {
+  const [visited, repeated] = [new Set<unknown>(), new Set<unknown>()];
+  const visit = (value: unknown): void => {
+    if (!isObject(value) || ArrayBuffer.isView(value)) return;
+    if (visited.has(value)) {
+      repeated.add(value);
+      return;
+    }
+    visited.add(value);
+    for (const part of value instanceof Map ? value.values() : Object.values(value)) visit(part);
+  };
+  visit(values);
+  return repeated;
+}
+
+/** The same text for equal values, whatever the order of their fields. */
+function keyOf(value: unknown): string | undefined {
+  if (value === undefined) return undefined;
+  if (value instanceof Date) return `time ${value.getTime()}`;
+  if (!isObject(value)) return typeof value === "string" ? JSON.stringify(value) : String(value);
+  const fields = Object.entries(value).map(([name, field]) => `${name}:${keyOf(field)}`);
+  return `{${fields.sort().join()}}`;
+}
+
+/** An instance with a `toJSON`, such as a decimal or a time, is taken for an immutable value. */
+function isRecord(instance: object): boolean {
+  return kindOf(instance) === "Object" && !("toJSON" in instance) && Object.keys(instance).length > 0;
+}
+
+function isAlike(one: unknown, other: unknown): one is object {
+  if (!isObject(one) || !isObject(other)) return false;
+  return Object.getPrototypeOf(one) === Object.getPrototypeOf(other) || (isPlain(one) && isPlain(other));
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null;
+}

@@ -1,0 +1,58 @@
+// Pairs the items of two versions of a list, in passes from the surest sign to the weakest.
+//
+// Invariant: an item has at most one partner, and each pass takes linear time.
+
+export class Pairs {
+  /** For each new item, the index of its old one, or -1. */
+  readonly partners: Int32Array;
+  /** The indexes of the items that have no partner yet, in order. */
+  oldLeft: number[] = [];
+  newLeft: number[] = [];
+
+  /** Pairs the equal items at both ends, which is all but a few after most edits. */
+  constructor(oldCount: number, newCount: number, isEqual: (oldIndex: number, newIndex: number) => boolean) {
+    this.partners = new Int32Array(newCount).fill(-1);
+    let [start, oldEnd, newEnd] = [0, oldCount, newCount];
+    for (; start < oldEnd && start < newEnd && isEqual(start, start); start++) this.partners[start] = start;
+    while (start < oldEnd && start < newEnd && isEqual(oldEnd - 1, newEnd - 1)) this.partners[--newEnd] = --oldEnd;
+    for (let index = start; index < oldEnd; index++) this.oldLeft.push(index);
+    for (let index = start; index < newEnd; index++) this.newLeft.push(index);
+  }
+
+  /** Pairs those left that have the same key, in order. `accepts` may turn down the items of a key. */
+  byKey(
+    oldKey: (index: number) => unknown,
+    newKey: (index: number) => unknown,
+    accepts: (oldIndexes: number[], newIndexes: number[]) => boolean = () => true,
+  ): void {
+    if (this.oldLeft.length === 0 || this.newLeft.length === 0) return;
+    const oldGroups = groupBy(this.oldLeft, oldKey);
+    const taken = new Set<number>();
+    for (const [key, newIndexes] of groupBy(this.newLeft, newKey)) {
+      const oldIndexes = oldGroups.get(key);
+      if (key === undefined || !oldIndexes || !accepts(oldIndexes, newIndexes)) continue;
+      for (const [rank, oldIndex] of oldIndexes.slice(0, newIndexes.length).entries()) {
+        this.partners[newIndexes[rank] as number] = oldIndex;
+        taken.add(oldIndex);
+      }
+    }
+    this.oldLeft = this.oldLeft.filter((index) => !taken.has(index));
+    this.newLeft = this.newLeft.filter((index) => this.partners[index] === -1);
+  }
+
+  /** Pairs those left that have the same index. */
+  byPosition(): void {
+    this.byKey(Number, Number);
+  }
+}
+
+function groupBy(indexes: number[], keyOf: (index: number) => unknown): Map<unknown, number[]> {
+  const groups = new Map<unknown, number[]>();
+  for (const index of indexes) {
+    const key = keyOf(index);
+    const group = groups.get(key);
+    if (group) group.push(index);
+    else groups.set(key, [index]);
+  }
+  return groups;
+}

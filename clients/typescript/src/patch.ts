@@ -1,0 +1,203 @@
+// Carries an application's changes over to the stored document, which its codec may have rounded, trimmed or filled in.
+//
+// Works on JSON text. `stored` is what the node has, `seen` is that after decoding and encoding, and `edited` is `seen`
+// after the application's changes.
+//
+// Invariant: wherever `seen` and `edited` agree, the result has the stored text, or nothing if nothing is stored.
+
+import { RefusedError } from "./errors.js";
+import { fieldsOf, isArray, isEquivalent, isObject, normalForm, objectOf, partsOf } from "./json-text.js";
+import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
+import { restoreSpellings } from "./numbers.js";
+import { findOrigins } from "./origins.js";
+import { Pairs } from "./pairs.js";
+
+/** A part of a document. It may be missing on either side. */
+export interface Shown {
+  stored: string | undefined;
+  seen: string | undefined;
+}
+
+export interface Place {
+  /** For errors. */
+  path: string;
+  layout: Layout;
+  /** The same part in the document's other siblings, whose value the application may have chosen. */
+  rivals: Shown[];
+  /** Gives a new value the digits of the stored numbers that it was made from. */
+  keepDigits(json: string): string;
+}
+
+/** Refuses with `UNCLEAR_EDIT` if it cannot tell which item of an array was changed, and that matters. */
+export function patch({ stored, seen }: Shown, edited: string, place: Place): string | undefined {
+  if (seen === edited) return stored;
+  const chosen = place.rivals.find((rival) => rival.seen !== undefined && isEquivalent(rival.seen, edited));
+  if (chosen?.stored !== undefined && !(seen && isEquivalent(seen, edited))) return chosen.stored;
+  // A codec may leave out a stored object or array that it finds empty.
+  if (isObject(edited) && isObject(stored) && seen === undefined) return patchFields(stored, "{}", edited, place);
+  if (isArray(edited) && stored && isArray(stored) && isArray(seen ?? "[]")) {
+    return patchItems(stored, seen ?? "[]", edited, place);
+  }
+  if (isObject(edited) && seen && isObject(seen) && (isObject(stored) || (stored ?? "null") === "null")) {
+    return patchFields(stored, seen, edited, place);
+  }
+  return seen !== undefined && isEquivalent(seen, edited) ? stored : place.keepDigits(edited);
+}
+
+function patchFields(stored: string | undefined, seen: string, edited: string, place: Place): string | undefined {
+  const fieldsIn = (json: string | undefined) => fieldsOf(json && isObject(json) ? json : "{}");
+  const [fields, editedFields] = [fieldsIn(stored), fieldsOf(edited)];
+  const seenFields = seen === stored ? new Map(fields) : fieldsOf(seen);
+  const rivalFields = place.rivals.map((rival) => [fieldsIn(rival.stored), fieldsIn(rival.seen)] as const);
+  let isChanged = false;
+  for (const name of seenFields.keys()) if (!editedFields.has(name) && fields.delete(name)) isChanged = true;
+  for (const [name, value] of editedFields) {
+    const shown = { stored: fields.get(name), seen: seenFields.get(name) };
+    if (shown.seen === value) continue;
+    const patched = patch(shown, value, {
+      ...place,
+      path: `${place.path}.${name}`,
+      layout: layoutOfField(place.layout, name),
+      rivals: rivalFields.map(([ones, others]) => ({ stored: ones.get(name), seen: others.get(name) })),
+    });
+    if (patched === undefined || patched === shown.stored) continue;
+    fields.set(name, patched);
+    isChanged = true;
+  }
+  return isChanged ? objectOf(fields) : stored;
+}
+
+/** The items of one array in all three forms. */
+interface Items {
+  stored: string[];
+  seen: string[];
+  edited: string[];
+  /** Of `stored` and `seen`. */
+  origins: Pairs;
+}
+
+function patchItems(storedArray: string, seenArray: string, editedArray: string, place: Place): string {
+  const [stored, edited] = [partsOf(storedArray), partsOf(editedArray)];
+  const seen = seenArray === storedArray ? stored : partsOf(seenArray);
+  if (edited.length === 0 && seen.length === stored.length) return "[]";
+  const edits = new Pairs(seen.length, edited.length, (one, other) => seen[one] === edited[other]);
+  const items = { stored, seen, edited, origins: findOrigins(stored, seen, edits.oldLeft, idFieldOf(place.layout)) };
+  pairEdits(edits, items, place);
+  const isMoved = edits.partners.filter((index) => index >= 0).some((index, at, all) => index < (all[at - 1] ?? 0));
+  const isUnclear = (index: number) => items.origins.partners[index] === -1 && items.origins.oldLeft.length > 0;
+  if (edits.oldLeft.some(isUnclear) || (isMoved && items.origins.newLeft.some(isUnclear))) throw unclearEdit(place);
+
+  const removed = edits.oldLeft.flatMap((index) => items.origins.partners[index] ?? []).filter((index) => index >= 0);
+  const added = newItems(items, edits.newLeft, removed, place);
+  let isChanged = isMoved || edits.oldLeft.length > 0 || edits.newLeft.length > 0;
+  // What takes the place of each stored item, with the new items before it. Those that the codec dropped stay.
+  const slots: (string | undefined)[] = [...stored];
+  for (const index of removed) slots[index] = undefined;
+  const survivors: number[] = [];
+  let waiting = "";
+  for (let index = 0; index < edited.length; index++) {
+    const item = edited[index] as string;
+    const partner = edits.partners[index] as number;
+    const origin = items.origins.partners[partner] ?? -1;
+    if (origin >= 0) {
+      let patched = stored[origin];
+      if (item !== seen[partner]) {
+        const inner = { ...place, path: `${place.path}[${index}]`, layout: layoutOfItems(place.layout), rivals: [] };
+        patched = patch({ stored: patched, seen: seen[partner] }, item, inner);
+        isChanged ||= patched !== stored[origin];
+      }
+      slots[origin] = waiting + patched;
+      survivors.push(origin);
+      waiting = "";
+    } else if (partner >= 0 && isUnclear(partner)) {
+      if (!isEquivalent(seen[partner] as string, item)) throw unclearEdit(place);
+    } else {
+      // An item that the codec filled in is stored once its array changes, because the codec may not add it again.
+      waiting += `${added.get(index) ?? place.keepDigits(item)},`;
+      isChanged ||= partner >= 0 && !isEquivalent(seen[partner] as string, item);
+    }
+  }
+  if (!isChanged) return storedArray;
+  if (isMoved) {
+    const inOrder = survivors.map((origin) => slots[origin]);
+    for (const [rank, slot] of Int32Array.from(survivors).sort().entries()) slots[slot] = inOrder[rank];
+  }
+  if (waiting) slots.push(waiting.slice(0, -1));
+  return `[${slots.filter((slot) => slot !== undefined).join()}]`;
+}
+
+/** The seen items are the old ones. Those that are left were removed or added. */
+function pairEdits(edits: Pairs, items: Items, place: Place): void {
+  const { seen, edited } = items;
+  const pairBy = (keyOf: (item: string) => unknown, accepts?: (ones: number[], others: number[]) => boolean) =>
+    edits.byKey(
+      (index) => keyOf(seen[index] as string),
+      (index) => keyOf(edited[index] as string),
+      accepts,
+    );
+  pairBy(String);
+  pairBy(normalForm);
+  const idField = idFieldOf(place.layout);
+  const idOf = (item: string | undefined) => {
+    const id = idField !== undefined && item && isObject(item) ? fieldsOf(item).get(idField) : undefined;
+    return id && normalForm(id);
+  };
+  if (idField !== undefined && edits.oldLeft.every((index) => idOf(seen[index]))) {
+    pairBy(idOf, (ones, others) => {
+      // Rounding can make two ids the same.
+      if (ones.length > 1 || others.length > 1) checkUnaltered(items, ones, place);
+      return true;
+    });
+  } else if (place.layout !== "set") {
+    const { oldLeft, newLeft } = edits;
+    const hasParts = (item: string | undefined) => isObject(item) || isArray(item);
+    if (oldLeft.length === newLeft.length && oldLeft.every((index, at) => index === newLeft[at])) edits.byPosition();
+    else if (newLeft.some((index) => hasParts(edited[index]))) {
+      checkUnaltered(
+        items,
+        oldLeft.filter((index) => hasParts(seen[index])),
+        place,
+      );
+    }
+  }
+  checkRemovals(items, edits.oldLeft, place);
+}
+
+/** These seen items may have become any of several edited ones. That is harmless if they hide nothing. */
+function checkUnaltered({ stored, seen, origins }: Items, indexes: number[], place: Place): void {
+  for (const index of indexes) {
+    const [original, item] = [stored[origins.partners[index] ?? -1], seen[index] as string];
+    if (original === undefined || isEquivalent(original, item)) continue;
+    if (!isEquivalent(original, place.keepDigits(item))) throw unclearEdit(place);
+  }
+}
+
+/** If two stored items look the same to the application, the removal of one does not say which. */
+function checkRemovals({ stored, seen, origins }: Items, removed: number[], place: Place): void {
+  if (removed.length === 0 || seen === stored) return;
+  const originalOf = (index: number) => stored[origins.partners[index] ?? -1] ?? "null";
+  const gone = new Map<string | undefined, Set<string>>();
+  for (const index of removed)
+    gone.set(seen[index], (gone.get(seen[index]) ?? new Set<string>()).add(originalOf(index)));
+  const isRemoved = new Set(removed);
+  for (const [index, item] of seen.entries()) {
+    if (isRemoved.has(index)) continue;
+    const twins = gone.get(item);
+    for (const twin of twins ?? []) if (!isEquivalent(twin, originalOf(index))) throw unclearEdit(place);
+    // They are all equivalent, so one stands for them from here on.
+    if (twins) gone.set(item, new Set([originalOf(index)]));
+  }
+}
+
+/** By index. A new item may be a removed one that was changed, so it takes spellings such as `1.0` from those. */
+function newItems({ stored, edited }: Items, added: number[], removed: number[], place: Place): Map<number, string> {
+  const arrayOf = (items: string[], indexes: number[]) => `[${indexes.map((index) => items[index]).join()}]`;
+  const written = partsOf(restoreSpellings(place.keepDigits(arrayOf(edited, added)), [arrayOf(stored, removed)]));
+  return new Map(added.map((index, rank) => [index, written[rank] as string]));
+}
+
+function unclearEdit({ path }: Place): RefusedError {
+  const problem = `it is unclear which items of ${path} were changed, and the codec does not show all that they hold`;
+  const message = `${problem}; save one change at a time, or declare the array with \`byId\``;
+  return new RefusedError({ reason: "UNCLEAR_EDIT", message, metadata: { path } });
+}

@@ -1,0 +1,144 @@
+// Open documents against a bucket whose answers are scripted. Needs no cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ApplyOptions, Bucket } from "../src/bucket.js";
+import { type Codec, json, text } from "../src/codec.js";
+import { OpenDocument } from "../src/document.js";
+import { decodeDump } from "../src/dump.js";
+import { RefusedError, UnknownOutcomeError } from "../src/errors.js";
+import type { Read } from "../src/values.js";
+
+// biome-ignore lint/suspicious/noExplicitAny: the documents have any shape
+type Any = any;
+
+/** Each save meets the next of `answers`: an error, or the merged document. */
+function open(stored: string | undefined, codec: Codec<Any> = json()) {
+  const answers: (Error | string)[] = [];
+  const sent: ({ operation: string } & ApplyOptions)[] = [];
+  async function apply(_: unknown, operation: string, options: ApplyOptions) {
+    sent.push({ operation, ...options });
+    const answer = answers.shift();
+    if (answer instanceof Error) throw answer;
+    return { context: `after${sent.length}`, view: answer };
+  }
+  const home = { bucket: { name: "b", apply } as unknown as Bucket<string>, codec, layout: async () => "auto" };
+  const read = { kind: stored ? "value" : "absent", value: stored, context: "read" } as Read<string>;
+  const restore = (dump: string, type = codec) => OpenDocument.restore({ ...home, codec: type }, decodeDump("b", dump));
+  const document = OpenDocument.open(home, text.encode("k"), read);
+  async function merge(merged: string) {
+    answers.push(merged);
+    await document.save();
+    assert.deepEqual(document.warnings, []);
+  }
+  return { document, answers, sent, restore, merge };
+}
+
+test("references at every depth stay current", async () => {
+  const { document, merge } = open('{"l":[{"id":1},{"id":2,"n":"a"}],"m":[{"a":1},{"b":1},{"c":1}],"gone":1}');
+  const kept = document.value;
+  const [list, [first, second], [a, b]] = [kept.l, kept.l, kept.m];
+  const merged = '{"l":[{"id":3},{"id":4},{"id":2,"n":"b"}],"m":[{"a":2},{"c":1},{"b":1}],"__proto__":{"x":1}}';
+  await merge(merged);
+  assert.equal(JSON.stringify(kept), merged);
+  assert(document.value === kept && kept.l === list && list[2] === second && kept.m[0] === a && kept.m[2] === b);
+  assert.deepEqual(first, { id: 1 });
+});
+
+test("frozen and shared objects are replaced, and not changed", async () => {
+  const defaults = { look: { size: 1 } };
+  const { document, merge } = open(
+    '{"ice":{"n":1}}',
+    json((value) => ({ ...defaults, ...(value as object) })),
+  );
+  const kept = document.value;
+  Object.freeze(kept.ice);
+  kept.home = { city: "Oslo" };
+  kept.work = kept.home;
+  const merged = { look: { size: 2 }, ice: { n: 2 }, home: { city: "Oslo" }, work: { city: "Turku" } };
+  await merge(JSON.stringify(merged));
+  assert.deepEqual([kept, defaults], [merged, { look: { size: 1 } }]);
+});
+
+test("an instance stays, unless its private fields are out of date", async () => {
+  class Note {
+    readonly #secret: number;
+    title: string;
+    constructor({ secret, title }: Any) {
+      this.#secret = secret;
+      this.title = title;
+    }
+    toJSON() {
+      return { secret: this.#secret, title: this.title };
+    }
+  }
+  const { document, merge } = open(
+    '{"secret":1,"title":"a"}',
+    json((value) => new Note(value)),
+  );
+  const kept = document.value;
+  await merge('{"secret":1,"title":"b"}');
+  assert(document.value === kept && kept.title === "b");
+  await merge('{"secret":2,"title":"b"}');
+  assert.equal(document.value.toJSON().secret, 2);
+});
+
+test("a copy goes on from the writer's own document and context", async () => {
+  const { document, sent } = open('{"n":1.0}');
+  await document.saveCopy({ n: 1, title: "a" });
+  await document.saveCopy({ n: 1, title: "b" });
+  const { operation, context, omitValue } = sent[1] ?? assert.fail();
+  assert.equal(operation, '{"from":{"n":1.0,"title":"a"},"to":{"n":1.0,"title":"b"}}');
+  assert.deepEqual([context, omitValue, document.value], ["after1", true, { n: 1, title: "b" }]);
+});
+
+test("a node that refuses defaults gets the save without them, under another id", async () => {
+  const { document, answers, sent } = open(
+    undefined,
+    json((value) => ({ size: 0, ...(value as object) })),
+  );
+  answers.push(new RefusedError({ reason: "DOCUMENT_GONE", message: "" }));
+  document.value.title = "t";
+  await document.save();
+  assert.deepEqual(
+    sent.map(({ operation }) => JSON.parse(operation).from),
+    [{ size: 0 }, null],
+  );
+  assert.notEqual(sent[0]?.requestId, sent[1]?.requestId);
+});
+
+test("a restored document repeats the save whose outcome was unknown, and then stores later changes", async () => {
+  const { document, answers, sent, restore } = open('{"id":9007199254740993}');
+  answers.push(new UnknownOutcomeError({ reason: "NO_ANSWER", message: "" }));
+  document.value.n = 1;
+  await assert.rejects(document.save(), UnknownOutcomeError);
+  await restore(document.dump()).save();
+  assert.deepEqual(sent[1], sent[0]);
+  document.value.n = 2;
+  await restore(document.dump()).save();
+  assert.deepEqual(sent[2], { ...sent[0], omitValue: true });
+  assert.equal(sent[3]?.operation, '{"from":{"id":9007199254740993,"n":1},"to":{"id":9007199254740993,"n":2}}');
+});
+
+test("a type that has changed since the dump adds no edits", async () => {
+  const { document, sent, restore } = open('{"old":1,"n":1}');
+  document.value.n = 2;
+  await restore(
+    document.dump(),
+    json((value: Any) => ({ n: value.n, added: 0 })),
+  ).save();
+  assert.deepEqual(JSON.parse(sent[0]?.operation ?? "").to, { old: 1, n: 2 });
+});
+
+test("a dump that is damaged, newer or of another bucket is refused", () => {
+  const dump = open('{"n":"tea"}').document.dump();
+  for (const [bucket, given, message] of [
+    ["b", dump.replace("tea", "tee"), /damaged/],
+    ["b", dump.slice(0, -1), /damaged/],
+    ["b", dump.replace(" 1 ", " 2 "), /format 2/],
+    ["b", "{}", /not the dump/],
+    ["c", dump, /bucket b, not c/],
+  ] as const) {
+    assert.throws(() => decodeDump(bucket, given), { reason: "BAD_DUMP", message });
+  }
+});

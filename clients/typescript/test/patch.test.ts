@@ -1,0 +1,153 @@
+// What a save sends, for codecs that lose something. Needs no cluster.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Codec, decodeText, encodeText, json } from "../src/codec.js";
+import type { Layout } from "../src/layout.js";
+import { Base } from "../src/save.js";
+
+// biome-ignore lint/suspicious/noExplicitAny: the documents have any shape
+type Any = any;
+
+function saved(stored: string, edit: (value: Any) => unknown, codec: Codec<Any> = json(), layout: Layout = "auto") {
+  const value = decodeText(codec, stored);
+  edit(value);
+  const { from, to } = new Base("context", [stored]).save(encodeText(codec, value), codec, layout);
+  assert.equal(from, stored);
+  return to;
+}
+
+const listOf = (show: (items: Any[]) => Any[]) => json((value: Any) => ({ l: show(value.l) }));
+const names = listOf((items) => items.map(({ n }) => ({ n })));
+const UNCLEAR = { name: "RefusedError", reason: "UNCLEAR_EDIT", message: /value\.l .*`byId`/ };
+
+const LOSSES: Record<string, (value: Any) => Any> = {
+  drop: (value) => (isFields(value) ? without(value, (name) => name === "extra") : value),
+  default: (value) => (isFields(value) ? { note: "none", ...value } : value),
+  time: (value) => (typeof value === "string" && value.startsWith("20") ? new Date(value).toISOString() : value),
+  round: (value) => (typeof value === "number" ? Math.round(value) : value),
+  omit: (value) => (isFields(value) ? without(value, (name) => !value[name]) : value),
+  sort: (value) => (Array.isArray(value) ? value.toSorted((a, b) => ((a.name ?? a) < (b.name ?? b) ? -1 : 1)) : value),
+  filter: (value) => (Array.isArray(value) ? value.filter((item) => !String(item.name).endsWith("7")) : value),
+};
+
+test("one edit changes one stored path, whatever the codec loses", () => {
+  const first = Number(process.env.REJOIN_SEED ?? Date.now() % 1e9);
+  for (let seed = first; seed < first + 2000; seed++) {
+    let state = (Math.imul(seed, 0x9e3779b1) >>> 0) % 2147483646 || 1;
+    const below = (limit: number) => {
+      state = (state * 48271) % 2147483647;
+      return state % limit;
+    };
+    let count = 0;
+    const unique = () => below(90) * 1000 + count++;
+    const time = () => new Date(1e12 + unique() * 1000).toISOString().replace(".000Z", below(2) ? "Z" : ".0+00:00");
+    const some = (make: () => Any) => Array.from({ length: 1 + below(4) }, make);
+    const record = (depth: number): Any => ({
+      name: `n${unique()}`,
+      at: time(),
+      price: below(3) && below(50) / 10,
+      ...(below(2) && { extra: unique() }),
+      ...(depth > 0 && { child: record(depth - 1), items: some(() => record(depth - 1)), times: some(time) }),
+    });
+    const expected = record(2);
+    const stored = JSON.stringify(expected);
+    const losses = Object.keys(LOSSES).filter(() => below(2));
+    const lose = (_: string, value: Any) => losses.reduce((part, loss) => LOSSES[loss]?.(part), value);
+    const codec = json((value) => JSON.parse(JSON.stringify(value), lose));
+    const layout = below(2) ? "auto" : { fields: { items: { by: "name" }, times: "set" } };
+
+    // The same edit is made in what the codec shows, and directly in the stored document.
+    const edit = (shown: Any, real: Any = expected): unknown => {
+      const index = below(shown.items?.length || 1);
+      const item = shown.items?.[index];
+      const realIndex = real.items?.findIndex(({ name }: Any) => name === item?.name);
+      const both = (change: (record: Any) => unknown) => [shown, real].map(change);
+      const choice = below(item ? 10 : 3);
+      if (choice === 0) return both((record) => Object.assign(record, { note: "mine" }));
+      if (choice === 1) return both((record) => Object.assign(record, { price: 99 }));
+      if (choice === 2) return both((record) => delete record.at);
+      if (choice === 3) return both((record) => record.items.push({ name: "new" }));
+      if (choice === 4) return [shown.items.splice(index, 1), real.items.splice(realIndex, 1)];
+      if (choice === 5) {
+        const [removed] = shown.times.splice(below(shown.times.length), 1);
+        return Object.assign(real, {
+          times: real.times.filter((at: string) => Date.parse(at) !== Date.parse(removed)),
+        });
+      }
+      return choice === 6 ? edit(shown.child, real.child) : edit(item, real.items[realIndex]);
+    };
+    try {
+      assert.deepEqual(JSON.parse(saved(stored, edit, codec, layout)), expected);
+      assert.equal(
+        saved(stored, () => {}, codec, layout),
+        stored,
+      );
+    } catch (cause) {
+      throw new Error(`REJOIN_SEED=${seed}, with ${losses}`, { cause });
+    }
+  }
+});
+
+test("untouched numbers keep their digits and spelling, also in an item that changes or moves", () => {
+  const item = '{"id":9007199254740993,"p":1.0,"n":"a"}';
+  const stored = `{ "l": [${item}, {"id":2}], "m": [], "far": 1E2 }`;
+  const renamed = item.replace('"a"', '"b"');
+  const rename = (value: Any) => Object.assign(value.l[0], { n: "b" });
+  assert.equal(saved(stored, rename), `{"l":[${renamed},{"id":2}],"m":[],"far":1E2}`);
+  assert.match(
+    saved(stored, (value) => value.m.push(value.l.shift())),
+    /"m":\[\{"id":9007199254740993,/,
+  );
+  const both = saved(stored, (value) => [rename(value), value.l.pop()]);
+  assert.equal(both, `{"l":[${renamed}],"m":[],"far":1E2}`);
+});
+
+test("items that are moved, or rebuilt with their fields in another order, keep what is not shown", () => {
+  const stored = '{"l":[{"n":"a","x":1},{"n":"b","x":2},{"n":"c","x":3}]}';
+  const moved = saved(stored, ({ l }) => l.splice(0, 0, l.pop(), { n: "d" }), names);
+  assert.equal(moved, '{"l":[{"n":"c","x":3},{"n":"d"},{"n":"a","x":1},{"n":"b","x":2}]}');
+  const spelled = '{"l":[{"a":1.0,"b":"\\u0041\\\\"}, 2]}';
+  assert.equal(
+    saved(spelled, ({ l }) => l.splice(0, 1, { b: "A\\", a: 1 })),
+    spelled,
+  );
+});
+
+test("an unclear pairing is refused, unless the layout or the codec makes it needless", () => {
+  const stored = '{"l":[{"n":"a","x":1},{"n":"b","x":2}]}';
+  const edit = ({ l }: Any) => l.splice(0, 2, { n: "b", m: 1 });
+  assert.throws(() => saved(stored, edit, names), UNCLEAR);
+  assert.equal(saved(stored, edit, names, { fields: { l: { by: "n" } } }), '{"l":[{"n":"b","x":2,"m":1}]}');
+  assert.equal(saved(stored, edit, names, { others: "set" }), '{"l":[{"n":"b","m":1}]}');
+  assert.equal(saved(stored, edit), '{"l":[{"n":"b","m":1}]}');
+  assert.throws(() => saved(stored.replace('"b"', '"a"'), ({ l }) => l.shift(), names), UNCLEAR);
+  const sorted = listOf((items) => items.map(Math.round).sort());
+  assert.throws(() => saved('{"l":[2.2,2.9,1.1]}', ({ l }) => l.shift(), sorted), UNCLEAR);
+  assert.equal(
+    saved('{"l":[2.2,2.9,1.1]}', ({ l }) => l.push(7), sorted),
+    '{"l":[2.2,2.9,1.1,7]}',
+  );
+});
+
+test("only the changed leaves of an object that the type filled in are written", () => {
+  const codec = json((value: Any) => ({ a: value.a ?? { city: "", zip: "", tags: ["new"] } }));
+  for (const stored of ["{}", '{"a":null}']) {
+    assert.equal(
+      saved(stored, ({ a }) => Object.assign(a, { city: "Oslo" }), codec),
+      '{"a":{"city":"Oslo"}}',
+    );
+    assert.equal(
+      saved(stored, ({ a }) => a.tags.push("b"), codec),
+      '{"a":{"tags":["new","b"]}}',
+    );
+  }
+});
+
+function isFields(value: unknown): boolean {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+function without(fields: object, isLeftOut: (name: string) => boolean): object {
+  return Object.fromEntries(Object.entries(fields).filter(([name]) => !isLeftOut(name)));
+}
