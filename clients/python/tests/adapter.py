@@ -5,16 +5,20 @@ has used gRPC.
 """
 
 import contextlib
+import copy
 import json
 import os
+import socket
 import sys
 import threading
 from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+
+import pydantic
 
 import rejoin
 
@@ -26,10 +30,38 @@ CLASSES = {
     rejoin.UnknownOutcomeError: "unknown-outcome",
 }
 
+
+class Address(pydantic.BaseModel):
+    city: str = ""
+    zip: str = ""
+
+
+class Item(pydantic.BaseModel):
+    id: int
+    name: str
+    at: datetime | None = None
+
+
+class Line(pydantic.BaseModel):
+    text: str
+    at: datetime
+
+
+class Model(pydantic.BaseModel):
+    title: str = ""
+    size: int = 0
+    address: Address = Address()
+    slots: list[datetime] = []
+    items: list[Item] = []
+    log: list[Line] = []
+
+
 clients: dict[str, rejoin.Client] = {}
 sessions: dict[str, dict[str, rejoin.Session]] = {}
 watches: dict[str, Iterator[rejoin.Change | rejoin.Resync]] = {}
-documents: dict[str, rejoin.Document] = {}
+documents: dict[str, rejoin.Document[Any]] = {}
+# What a program has taken from each typed document when it opened it: the value itself, and a copy.
+taken: dict[str, tuple[Model, Model]] = {}
 printing = threading.Lock()
 
 
@@ -73,8 +105,55 @@ def reply_of(result: rejoin.Read | rejoin.Written | rejoin.Applied | Exception) 
     return {"error": "other", "message": repr(result)}
 
 
-def document_reply(document: rejoin.Document) -> Json:
-    return {"view": document.value, "siblings": len(document.siblings), "warned": bool(document.warnings)}
+def document_reply(document: rejoin.Document[Any]) -> Json:
+    view = document.value.model_dump(mode="json") if isinstance(document.value, Model) else document.value
+    return {"view": view, "siblings": len(document.siblings), "warned": bool(document.warnings)}
+
+
+def keep(name: str, document: rejoin.Document[Any]) -> Json:
+    documents[name] = document
+    taken[name] = document.value, copy.deepcopy(document.value)
+    return document_reply(document)
+
+
+def take_step(model: Model, step: list[Any]) -> None:
+    match step:
+        case ["set_title" | "set_size" as name, value]:
+            setattr(model, name.removeprefix("set_"), value)
+        case ["set_city" | "set_zip" as name, value]:
+            setattr(model.address, name.removeprefix("set_"), value)
+        case ["remove_slot", index]:
+            del model.slots[index]
+        case ["remove_item", index]:
+            del model.items[index]
+        case ["remove_log", index]:
+            del model.log[index]
+        case ["rename_item", index, name]:
+            model.items[index].name = name
+        case ["rename_log", index, line]:
+            model.log[index].text = line
+        case ["add_item", number, name]:
+            model.items.append(Item(id=number, name=name))
+        case ["append_log", line]:
+            model.log.append(Line(text=line, at=datetime.now(UTC)))
+        case _:
+            raise ValueError(f"there is no step {step}")
+
+
+def edit_model(request: Json) -> Json:
+    document, (kept, own_copy) = documents[request["document"]], taken[request["document"]]
+    if request.get("kept"):
+        document.value = kept
+    for step in request["steps"]:
+        take_step(own_copy if request["method"] == "save_copy" else document.value, step)
+    match request["method"]:
+        case "dump":
+            return {"dump": document.dump()}
+        case "save_copy":
+            document.save_copy(own_copy)
+        case _:
+            document.save()
+    return document_reply(document)
 
 
 def plus_one_in(field: str, document: bytes | None) -> str:
@@ -99,7 +178,8 @@ def serve(request: Json) -> Json:
         case "create_bucket":
             client = clients[request["client"]]
             properties = "n resolver type edits exact collection_separator replicas_per_zone quorum write_zones"
-            client.create_bucket(request["bucket"], **given(request, f"{properties} write_tokens"))
+            exist_ok = request.get("if_absent", False)
+            client.create_bucket(request["bucket"], exist_ok=exist_ok, **given(request, f"{properties} write_tokens"))
             return {}
         case "typed":
             handle = getattr(clients[request["client"]], request["type"])(request["bucket"])
@@ -107,6 +187,8 @@ def serve(request: Json) -> Json:
         case "push_plugin":
             plugin = clients[request["client"]].push_plugin(Path(request["file"]).read_bytes())
             return {"digest": plugin.digest, "name": plugin.name}
+        case "edit" if "steps" in request:
+            return edit_model(request)
         case "edit":
             document = documents[request["document"]]
             document.value |= request.get("set", {})
@@ -139,8 +221,9 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
             )
             return reply_of(applied)
         case "open":
-            documents[request["document"]] = bucket.open(key)
-            return document_reply(documents[request["document"]])
+            return keep(request["document"], bucket.open(key, Model) if request.get("model") else bucket.open(key))
+        case "restore":
+            return keep(request["document"], bucket.restore(request["dump"], Model))
         case "count_field":
             return reply_of(bucket.update(key, lambda document: plus_one_in(request["field"], document)))
         case "count":
@@ -226,8 +309,9 @@ def answer(request: Json) -> None:
 
 if __name__ == "__main__":
     if "--forked" in sys.argv:
-        with contextlib.suppress(rejoin.UnavailableError):
-            rejoin.connect("127.0.0.1:1", timeout=0.1)
+        with socket.socket() as closed, contextlib.suppress(rejoin.UnavailableError):
+            closed.bind(("127.0.0.1", 0))
+            rejoin.connect(f"127.0.0.1:{closed.getsockname()[1]}", timeout=0.1)
         if child := os.fork():
             os.waitpid(child, 0)
             sys.exit()

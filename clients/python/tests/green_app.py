@@ -10,6 +10,7 @@ import rejoin
 TLS = rejoin.Tls(os.environ["REJOIN_CA"], os.environ["REJOIN_CERT"], os.environ["REJOIN_KEY"])
 client = rejoin.connect(os.environ["REJOIN_NODES"], tls=TLS, timeout=30)
 counters = client.counter(os.environ["BUCKET"])
+notes = client.bucket(os.environ["BUCKET"] + "-notes")
 counters.get("warm")
 
 
@@ -23,6 +24,9 @@ def application(_: object, start_response: Callable[[str, list[object]], object]
         watcher.get()
     with counters.bucket.watch("silent") as watch, gevent.Timeout(0.01, False):
         next(watch)
+    # The function runs in this greenlet, so it can use the program's connections and the client.
+    notes.update("k", lambda _: f"{id(gevent.getcurrent())} {counters.get('k')}")
+    assert notes.get("k").value == f"{id(gevent.getcurrent())} {counters.get('k')}".encode()
     # Django refuses to use its database in a thread that runs an event loop.
     assert asyncio._get_running_loop() is None
     start_response("200 OK", [])

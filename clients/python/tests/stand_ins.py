@@ -14,6 +14,9 @@ from rejoin import aio
 from rejoin._errors import CODES
 from rejoin.v1 import buckets_pb2, cluster_pb2, kv_pb2
 
+# Any other reason comes without a hint, as from a node of 0.5.0.
+RETRY_HINTS = {"DISK_FULL": "later", "TOKEN_UNUSABLE": "later"}
+
 
 @dataclass
 class Attempt:
@@ -32,6 +35,7 @@ class Attempt:
         """Without a reason, the connection seems to have broken."""
         code = {"CONDITION_FAILED": 9, "NO_SUCH_BUCKET": 5}.get(reason, 14)
         error = kv_pb2.ItemError(code=code, reason=reason, outcome=reason and outcome, write_token=write_token)
+        error.retry = RETRY_HINTS.get(reason, "")
         self.ending.set_result(error)
 
 
@@ -104,7 +108,10 @@ class StandIn:
                 await context.abort(self.codes[method], "from a proxy")
             if reason := self.refusals.get(method):
                 code = 5 if reason == "NO_SUCH_BUCKET" else 14
-                await _abort(context, kv_pb2.ItemError(code=code, reason=reason, outcome="not-stored"))
+                await _abort(
+                    context,
+                    kv_pb2.ItemError(code=code, reason=reason, outcome="not-stored", retry=RETRY_HINTS.get(reason, "")),
+                )
             if self.attempts is not None and method in ("Put", "Delete", "Apply"):
                 if error := await self._hand_over(method, request, context):
                     await _abort(context, error)
@@ -171,7 +178,7 @@ class StandIn:
 async def _abort(context: Any, error: kv_pb2.ItemError) -> None:
     status = status_pb2.Status()
     if error.reason:
-        metadata = {"outcome": error.outcome} | ({"write_token": error.write_token} if error.write_token else {})
+        metadata = {name: hint for name in ("outcome", "write_token", "retry") if (hint := getattr(error, name))}
         status.details.add().Pack(error_details_pb2.ErrorInfo(reason=error.reason, domain="rejoin", metadata=metadata))
     await context.abort(CODES[error.code], "refused", (("grpc-status-details-bin", status.SerializeToString()),))
 

@@ -31,7 +31,7 @@ def test_any_role_in_an_existing_bucket_is_enough(given: dict[str, Any]) -> None
     for variable in ("REJOIN_READER_TOKEN", "REJOIN_WRITER_TOKEN"):
         with connect(variable) as client:
             client.create_bucket(name, **given, exist_ok=True)
-            with pytest.warns(UserWarning, match="not 'grow-only-set'"):
+            with pytest.raises(rejoin.RefusedError, match=r"not 'grow-only-set'.*BUCKET_DIFFERS"):
                 client.create_bucket(name, resolver="grow-only-set", exist_ok=True)
             with pytest.raises(rejoin.RefusedError):
                 client.create_bucket(name, **given)
@@ -52,3 +52,10 @@ def test_a_bucket_that_no_node_describes_is_unavailable() -> None:
     client = aio.Client(mock.Mock(call=mock.AsyncMock(side_effect=answers)))
     with pytest.raises(rejoin.UnavailableError):
         asyncio.run(client.create_bucket("any", exist_ok=True))
+
+
+def test_a_bucket_whose_rules_cannot_be_checked_is_unavailable() -> None:
+    answers = [rejoin.RefusedError("exists", "BUCKET_EXISTS"), rejoin.UnavailableError("no answer")]
+    client = aio.Client(mock.Mock(call=mock.AsyncMock(side_effect=answers)))
+    with pytest.raises(rejoin.UnavailableError):
+        asyncio.run(client.create_bucket("any", validator="cart-validator", exist_ok=True))

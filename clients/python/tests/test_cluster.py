@@ -90,9 +90,9 @@ async def test_an_update_ends_although_every_round_is_overtaken() -> None:
         with mock.patch.object(bucket, "_deadline", hurried):
             deadlines = [0.0]
             with pytest.raises(rejoin.RefusedError, match="CONDITION_FAILED"):
-                await bucket.update("k", change, merge=min, strict=True)
+                await bucket.update("k", change, merge=min)
             deadlines = [0.0]
-            assert (await bucket.update("k", change, merge=min)).is_unconditional
+            assert (await bucket.update("k", change, merge=min, strict=False)).is_unconditional
         assert rounds == 1 + _bucket.UPDATE_CONDITIONAL_PUTS_MIN + 1
         assert sorted(value.data for value in (await bucket.get("k")).values) == [b"mine", b"rival"]
 
@@ -184,17 +184,19 @@ async def test_a_watch_ends_with_its_bucket() -> None:
                 pass
 
 
-def test_an_existing_bucket_of_another_type_is_accepted_with_a_warning(recwarn: pytest.WarningsRecorder) -> None:
+def test_an_existing_bucket_of_another_type_is_refused(recwarn: pytest.WarningsRecorder) -> None:
     with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
         name = uuid4().hex
         client.create_bucket(name, type="counter")
         client.create_bucket(name, type="counter", exist_ok=True)
         assert not [warning for warning in recwarn if name in str(warning.message)]
-        with pytest.warns(UserWarning, match="type='counter', not 'set'"):
+        with pytest.raises(rejoin.RefusedError, match=r"type='counter', not 'set'.*BUCKET_DIFFERS"):
             client.create_bucket(name, type="set", exist_ok=True)
+        with pytest.raises(rejoin.RefusedError, match=r"exact=False, not True.*BUCKET_DIFFERS"):
+            client.create_bucket(name, type="counter", exact=True, exist_ok=True)
 
 
-def test_an_existing_bucket_warns_of_each_given_property_that_it_lacks(recwarn: pytest.WarningsRecorder) -> None:
+def test_an_existing_bucket_names_each_given_property_that_it_lacks(recwarn: pytest.WarningsRecorder) -> None:
     with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
         name = uuid4().hex
         given: dict[str, Any] = {
@@ -207,10 +209,16 @@ def test_an_existing_bucket_warns_of_each_given_property_that_it_lacks(recwarn: 
         client.create_bucket(name, **given)
         client.create_bucket(name, **given, exact=False, exist_ok=True)
         assert not [warning for warning in recwarn if name in str(warning.message)]
-        others: list[tuple[dict[str, Any], str]] = [
+        rules: list[tuple[dict[str, Any], str]] = [
             ({"type": "counter"}, "type='', not 'counter'"),
             ({"resolver": "grow-only-set"}, "resolver.plugin='shopping-cart', not 'grow-only-set'"),
             ({"validator": "cart-validator"}, "validator.plugin='', not 'cart-validator'"),
+            ({"edits": True}, "edits=False, not True"),
+        ]
+        for options, message in rules:
+            with pytest.raises(rejoin.RefusedError, match=f"{message}.*BUCKET_DIFFERS"):
+                client.create_bucket(name, **options, exist_ok=True)
+        others: list[tuple[dict[str, Any], str]] = [
             ({"request_ids": "shared"}, "request_ids='per-caller', not 'shared'"),
             ({"n": 2, "ttl": timedelta(0)}, "n=3, not 2; ttl_ms=60000, not 0"),
             ({"ack": "buffered"}, "ack='ACK_DURABLE', not 'ACK_BUFFERED'"),

@@ -28,6 +28,7 @@ def test_gunicorns_gevent_workers_serve_requests(preloads: bool, patches_parent:
     name = uuid4().hex
     with rejoin.connect(NODES, tls=TLS, timeout=30) as client:
         client.create_bucket(name, type="counter")
+        client.create_bucket(f"{name}-notes")
     settings = tmp_path / "settings.py"
     patch = "from gevent import monkey; monkey.patch_all()\n" if patches_parent else ""
     settings.write_text(f"{patch}preload_app = {preloads}\ncontrol_socket_disable = True\ngraceful_timeout = 1\n")

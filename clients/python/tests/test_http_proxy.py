@@ -62,12 +62,15 @@ def test_loopback_goes_to_no_proxy(cluster: DevCluster, proxy: Proxy, host: str)
     assert proxy.connections == 0
 
 
-def test_a_token_in_plain_text_goes_to_a_proxy_with_a_warning(
-    cluster: DevCluster, proxy: Proxy, caplog: pytest.LogCaptureFixture
+def test_a_token_in_plain_text_goes_to_no_proxy(
+    cluster: DevCluster, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    with pytest.raises(rejoin.RefusedError, match="could read the token") as refused:
+        rejoin.connect(remote(cluster), token="token", plain_text="private-network", timeout=30)
+    assert "secret" not in str(refused.value)
+    monkeypatch.setenv("no_proxy", "0.0.0.0")
     rejoin.connect(remote(cluster), token="token", plain_text="private-network", timeout=30).close()
-    assert proxy.connections > 0
-    assert "can read the token" in caplog.text
+    assert proxy.connections == 0
 
 
 def test_a_remote_node_is_reached_through_the_proxy(cluster: DevCluster, proxy: Proxy) -> None:

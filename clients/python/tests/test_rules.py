@@ -1,6 +1,9 @@
 """The rules that need no cluster: error classes, the bound of a session, and mistakes in the arguments of `connect`."""
 
+import json
+import socket
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 from google.rpc import error_details_pb2, status_pb2
@@ -9,17 +12,21 @@ from grpc.aio import AioRpcError, Metadata
 
 import rejoin
 from rejoin._contexts import Contexts
-from rejoin._errors import Effect, Failure
+from rejoin._errors import Effect, Failure, casts_doubt, may_try_another_node
 from rejoin._values import as_ttl_ms
+from rejoin.v1 import kv_pb2
+
+RETRIES = (Path(__file__).parents[2] / "conformance/retries.jsonl").read_text().splitlines()
 
 
 def failure(code: StatusCode, details: bytes) -> Failure:
     return Failure.of_call(AioRpcError(code, Metadata(), Metadata(("grpc-status-details-bin", details)), "why"))
 
 
-def details(reason: str, outcome: str, domain: str = "rejoin") -> bytes:
+def details(reason: str, outcome: str, domain: str = "rejoin", **hints: str) -> bytes:
     status = status_pb2.Status()
-    status.details.add().Pack(error_details_pb2.ErrorInfo(reason=reason, domain=domain, metadata={"outcome": outcome}))
+    metadata = {"outcome": outcome, **hints}
+    status.details.add().Pack(error_details_pb2.ErrorInfo(reason=reason, domain=domain, metadata=metadata))
     return bytes(status.SerializeToString())
 
 
@@ -31,22 +38,21 @@ def test_a_write_without_proof_of_a_node_has_an_unknown_outcome(attached: bytes)
         assert isinstance(failure(code, attached).error(Effect.WRITE), rejoin.UnknownOutcomeError)
 
 
-@pytest.mark.parametrize(
-    ("code", "reason", "expected"),
-    [
-        (StatusCode.UNAVAILABLE, "NOT_STORED", rejoin.UnavailableError),
-        (StatusCode.DEADLINE_EXCEEDED, "DEADLINE", rejoin.UnavailableError),
-        (StatusCode.RESOURCE_EXHAUSTED, "DISK_FULL", rejoin.UnavailableError),
-        (StatusCode.RESOURCE_EXHAUSTED, "OVERLOADED", rejoin.UnavailableError),
-        (StatusCode.RESOURCE_EXHAUSTED, "OBJECT_TOO_LARGE", rejoin.RefusedError),
-        (StatusCode.FAILED_PRECONDITION, "REFUSED_BY_VALIDATOR", rejoin.RefusedError),
-    ],
-)
-def test_a_write_that_was_not_stored_is_unavailable_only_if_another_node_may_take_it(
-    code: StatusCode, reason: str, expected: type[rejoin.RejoinError]
-) -> None:
-    error = failure(code, details(reason, "not-stored")).error(Effect.WRITE)
-    assert (type(error), error.reason) == (expected, reason)
+def decision(error: rejoin.RejoinError) -> str:
+    if may_try_another_node(error):
+        return "next-then-refused" if isinstance(error, rejoin.RefusedError) else "next"
+    return {rejoin.RefusedError: "refused", rejoin.UnavailableError: "unavailable"}.get(type(error), "unknown-outcome")
+
+
+@pytest.mark.parametrize("line", RETRIES)
+def test_the_nodes_hint_decides_a_retry(line: str) -> None:
+    row = json.loads(line)
+    code, hint = StatusCode[row["code"]], {"retry": row["retry"]} if "retry" in row else {}
+    item = kv_pb2.ItemError(code=code.value[0], reason=row["reason"], outcome=row["outcome"], **hint)
+    for failed in (failure(code, details(row["reason"], row["outcome"], **hint)), Failure.of_item(item)):
+        for effect, expected in ((Effect.READ, row["read"]), (Effect.WRITE, row["write"])):
+            error = failed.error(effect)
+            assert (decision(error), casts_doubt(error), error.reason) == (expected, row["doubts_node"], row["reason"])
 
 
 def test_a_session_forgets_the_key_that_it_used_longest_ago() -> None:
@@ -62,10 +68,11 @@ def test_a_short_time_to_live_does_not_become_for_ever() -> None:
 
 
 def test_a_token_does_not_leave_the_machine_in_plain_text() -> None:
-    with pytest.raises(rejoin.RefusedError, match="plain text"):
-        rejoin.connect("192.0.2.1:7001", token="secret")
+    with socket.create_server(("127.0.0.1", 0)) as own, pytest.raises(rejoin.RefusedError, match="plain text"):
+        # This address leads to the listener, but does not count as loopback.
+        rejoin.connect(f"0.0.0.0:{own.getsockname()[1]}", token="secret")
 
 
 def test_https_is_never_dialled_in_plain_text() -> None:
-    with pytest.raises(ValueError, match="needs TLS"):
-        rejoin.connect("https://127.0.0.1:7001")
+    with socket.create_server(("127.0.0.1", 0)) as own, pytest.raises(ValueError, match="needs TLS"):
+        rejoin.connect(f"https://127.0.0.1:{own.getsockname()[1]}")

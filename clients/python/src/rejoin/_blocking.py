@@ -8,22 +8,25 @@ Invariant: only the loop's thread sends requests or changes a session, and it ne
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import os
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, overload
 
 from rejoin import _green, aio
-from rejoin._options import UpdateOptions
+from rejoin._codecs import codec_for
+from rejoin._options import ApplyOptions, DeleteOptions, UpdateOptions, WriteOptions
 from rejoin._types import Handle
-from rejoin._values import Change, Quorum, Resync, Written
+from rejoin._values import Applied, Change, Quorum, Read, Resync, Written, as_bytes
 
 P = ParamSpec("P")
 T = TypeVar("T")
 # Covariant, so that type checkers accept the methods that a handle inherits.
 Inner = TypeVar("Inner", covariant=True)
 InnerHandle = TypeVar("InnerHandle", bound=Handle[Any])
+_CallBack = Callable[[Callable[[Any], object], object], Awaitable[Any]]
 
 # Guards the start of the loop.
 _starting = threading.Lock()
@@ -62,6 +65,40 @@ def _wait(work: Coroutine[Any, Any, T]) -> T:
         return future.result()
     finally:
         future.cancel()  # After a KeyboardInterrupt.
+
+
+def _wait_calling_back(start: Callable[[_CallBack], Coroutine[Any, Any, T]]) -> T:
+    """As `_wait`, for work that has functions run by the caller, whose thread or greenlet may own connections."""
+    calls: asyncio.Queue[tuple[Callable[[], object], asyncio.Future[Any]] | None] = asyncio.Queue()
+    tasks: list[asyncio.Task[T]] = []
+
+    async def call_back(function: Callable[[Any], object], argument: object) -> Any:
+        answer = asyncio.get_running_loop().create_future()
+        calls.put_nowait((functools.partial(function, argument), answer))
+        return await answer
+
+    def begin() -> None:
+        tasks.append(asyncio.create_task(start(call_back)))
+        tasks[0].add_done_callback(lambda _: calls.put_nowait(None))
+
+    async def advance(step: Callable[[], None]) -> tuple[Callable[[], object], asyncio.Future[Any]] | None:
+        step()
+        try:
+            return await calls.get()
+        except asyncio.CancelledError:
+            tasks[0].cancel()
+            raise
+
+    call = _wait(advance(begin))
+    while call is not None:
+        function, answer = call
+        try:
+            result = function()
+        except BaseException:
+            answer.get_loop().call_soon_threadsafe(answer.cancel)
+            raise
+        call = _wait(advance(functools.partial(answer.set_result, result)))
+    return tasks[0].result()
 
 
 def _next(iterator: AsyncIterator[T]) -> T | None:
@@ -181,20 +218,66 @@ class Watch(_Wrapper[aio.Watch]):
         return event
 
 
-class Document(_Wrapper[aio.Document]):
+class _WaitingStore:
+    """The requests of a blocking document. Its coroutines never suspend, because they wait for the loop."""
+
+    def __init__(self, bucket: aio.Bucket) -> None:
+        self.name = bucket.name
+        self._bucket = bucket._without_session()
+
+    async def get(self, key: bytes, *, quorum: Quorum | None, timeout: float | None) -> Read:
+        return _wait(self._bucket.get(key, quorum=quorum, timeout=timeout))
+
+    async def apply(self, key: bytes, operation: bytes, **options: Unpack[ApplyOptions]) -> Applied:
+        return _wait(self._bucket.apply(key, operation, **options))
+
+    async def delete(self, key: bytes, **options: Unpack[DeleteOptions]) -> Written:
+        return _wait(self._bucket.delete(key, **options))
+
+
+class Document(Generic[T]):
     """As `rejoin.aio.Document`. Use it from one thread at a time."""
 
-    save = _blocking(aio.Document.save)
-    settle = _blocking(aio.Document.settle)
-    reload = _blocking(aio.Document.reload)
-    delete = _blocking(aio.Document.delete)
+    def __init__(self, inner: aio.Document[T]) -> None:
+        self._inner = inner
+        self._turn = threading.Lock()
+
+    def save(self, **options: Unpack[WriteOptions]) -> None:
+        """As `rejoin.aio.Document.save`."""
+        self._run(self._inner.save(**options))
+
+    def settle(self, **options: Unpack[WriteOptions]) -> None:
+        """As `rejoin.aio.Document.settle`."""
+        self._run(self._inner.settle(**options))
+
+    def save_copy(self, copy: T, **options: Unpack[WriteOptions]) -> None:
+        """As `rejoin.aio.Document.save_copy`."""
+        self._run(self._inner.save_copy(copy, **options))
+
+    def reload(self, *, quorum: Quorum | None = None, timeout: float | None = None) -> None:
+        """As `rejoin.aio.Document.reload`."""
+        self._run(self._inner.reload(quorum=quorum, timeout=timeout))
+
+    def delete(self, **options: Unpack[WriteOptions]) -> None:
+        """As `rejoin.aio.Document.delete`."""
+        self._run(self._inner.delete(**options))
+
+    def dump(self) -> str:
+        """As `rejoin.aio.Document.dump`."""
+        return self._inner.dump()
+
+    def _run(self, work: Coroutine[Any, Any, None]) -> None:
+        """On the caller's thread, because it runs the validators of the caller's type and changes its objects."""
+        with self._turn, contextlib.suppress(StopIteration):
+            work.send(None)
+            raise AssertionError("a blocking document has suspended")
 
     @property
-    def value(self) -> dict[str, Any]:
+    def value(self) -> T:
         return self._inner.value
 
     @value.setter
-    def value(self, value: dict[str, Any]) -> None:
+    def value(self, value: T) -> None:
         self._inner.value = value
 
     @property
@@ -202,7 +285,7 @@ class Document(_Wrapper[aio.Document]):
         return self._inner.exists
 
     @property
-    def siblings(self) -> tuple[dict[str, Any], ...]:
+    def siblings(self) -> tuple[T, ...]:
         return self._inner.siblings
 
     @property
@@ -227,9 +310,33 @@ class Bucket(_Wrapper[aio.Bucket]):
     def name(self) -> str:
         return self._inner.name
 
-    def open(self, key: str | bytes, *, quorum: Quorum | None = None, timeout: float | None = None) -> Document:
+    @overload
+    def open(
+        self, key: str | bytes, *, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> Document[dict[str, Any]]: ...
+
+    @overload
+    def open(
+        self, key: str | bytes, model: type[T], *, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> Document[T]: ...
+
+    def open(
+        self, key: str | bytes, model: type | None = None, *, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> Document[Any]:
         """As `rejoin.aio.Bucket.open`."""
-        return Document(_wait(self._inner.open(key, quorum=quorum, timeout=timeout)))
+        codec = codec_for(model)
+        layout, read = _wait(self._inner._read_document(key, quorum, timeout))
+        return Document(aio.Document._opened(_WaitingStore(self._inner), as_bytes(key), codec, layout, read))
+
+    @overload
+    def restore(self, dump: str) -> Document[dict[str, Any]]: ...
+
+    @overload
+    def restore(self, dump: str, model: type[T]) -> Document[T]: ...
+
+    def restore(self, dump: str, model: type | None = None) -> Document[Any]:
+        """As `rejoin.aio.Bucket.restore`."""
+        return Document(aio.Document._restored(_WaitingStore(self._inner), codec_for(model), dump))
 
     def update(
         self,
@@ -237,15 +344,15 @@ class Bucket(_Wrapper[aio.Bucket]):
         change: Callable[[bytes | None], str | bytes],
         *,
         merge: Callable[[list[bytes]], bytes] | None = None,
-        strict: bool = False,
+        strict: bool = True,
         **options: Unpack[UpdateOptions],
     ) -> Written:
-        """As `rejoin.aio.Bucket.update`. The functions run on another thread, and may use the client."""
-        return _wait(
-            self._inner.update(
+        """As `rejoin.aio.Bucket.update`. The functions run in the calling thread, and may use the client."""
+        return _wait_calling_back(
+            lambda call_back: self._inner.update(
                 key,
-                lambda value: asyncio.to_thread(change, value),
-                merge=None if merge is None else lambda values: asyncio.to_thread(merge, values),
+                functools.partial(call_back, change),
+                merge=None if merge is None else functools.partial(call_back, merge),
                 strict=strict,
                 **options,
             )

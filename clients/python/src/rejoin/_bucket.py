@@ -14,13 +14,14 @@ import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar, Unpack, cast
+from typing import Any, TypeVar, Unpack, cast, overload
 
 from google.protobuf.message import Message
 from grpc.aio import AioRpcError
 
 from rejoin import _batch, _changes, _pipeline
 from rejoin._cluster import Cluster
+from rejoin._codecs import codec_for
 from rejoin._contexts import Contexts
 from rejoin._descriptions import Description, Descriptions
 from rejoin._document import Document
@@ -31,6 +32,7 @@ from rejoin._errors import (
     RejoinError,
     UnknownOutcomeError,
 )
+from rejoin._layout import Layout
 from rejoin._listing import Listing, Page
 from rejoin._node import Node
 from rejoin._options import (
@@ -139,18 +141,56 @@ class Bucket:
         for warning in reply.warnings:
             logging.getLogger("rejoin").warning("bucket %s, key %r: %s", self.name, key, warning)
 
-    async def open(self, key: str | bytes, *, quorum: Quorum | None = None, timeout: float | None = None) -> Document:
-        """Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`."""
-        # A document has a context of its own, which a session's puts must not use.
-        bucket = Bucket(self._cluster, self._descriptions, self.name, None)
+    @overload
+    async def open(
+        self, key: str | bytes, *, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> Document[dict[str, Any]]: ...
+
+    @overload
+    async def open(
+        self, key: str | bytes, model: type[_T], *, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> Document[_T]: ...
+
+    async def open(
+        self, key: str | bytes, model: type | None = None, *, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> Document[Any]:
+        """Gets a document to change and save. A bucket without `edits` is refused with `BUCKET_HAS_NO_EDITS`.
+
+        With `model`, a dataclass or a pydantic model, the value has that type. What the type lacks, fills in or spells
+        otherwise stays as it is stored. A document that does not fit the type raises `ValueError`.
+        """
+        codec = codec_for(model)
+        layout, read = await self._read_document(key, quorum, timeout)
+        return Document._opened(self._without_session(), as_bytes(key), codec, layout, read)
+
+    @overload
+    def restore(self, dump: str) -> Document[dict[str, Any]]: ...
+
+    @overload
+    def restore(self, dump: str, model: type[_T]) -> Document[_T]: ...
+
+    def restore(self, dump: str, model: type | None = None) -> Document[Any]:
+        """The open document that `Document.dump` was called on, with its unsaved changes. It sends no request.
+
+        A damaged dump, or one of another bucket, raises `ValueError`.
+        """
+        return Document._restored(self._without_session(), codec_for(model), dump)
+
+    async def _read_document(
+        self, key: str | bytes, quorum: Quorum | None, timeout: float | None
+    ) -> tuple[Layout, Read]:
         deadline = self._deadline(timeout)
-        if not (await self._descriptions.get(self.name, deadline)).merges_edits:
-            await self._descriptions.fetch(self.name, deadline)
-        read = await bucket.get(key, quorum=quorum, timeout=deadline - time.monotonic())
+        if not (description := await self._descriptions.get(self.name, deadline)).merges_edits:
+            description = await self._descriptions.fetch(self.name, deadline)
+        read = await self._without_session().get(key, quorum=quorum, timeout=deadline - time.monotonic())
         if read.is_view or not self._descriptions.may_merge_edits(self.name):
             message = f"the bucket {self.name} does not merge edits; use `update`, or a bucket created with `edits`"
             raise RefusedError(message, "BUCKET_HAS_NO_EDITS")
-        return Document(bucket, as_bytes(key), read)
+        return Layout.parse(description.layout), read
+
+    def _without_session(self) -> Bucket:
+        """For a document, which has a context of its own that a session's puts must not use."""
+        return Bucket(self._cluster, self._descriptions, self.name, None)
 
     async def put(self, key: str | bytes, value: str | bytes, **options: Unpack[PutOptions]) -> Written:
         """Stores a value. It replaces the versions that `context` covers, and is a sibling of all others.
@@ -280,7 +320,7 @@ class Bucket:
         change: Callable[[bytes | None], str | bytes | Awaitable[str | bytes]],
         *,
         merge: Callable[[list[bytes]], bytes | Awaitable[bytes]] | None = None,
-        strict: bool = False,
+        strict: bool = True,
         **options: Unpack[UpdateOptions],
     ) -> Written:
         """Gets the key, and puts what `change` makes of its value, or of None if it has none.
@@ -289,9 +329,9 @@ class Bucket:
         needs none. If another write comes between, the update starts again, so both functions may be called several
         times. If one returns None, `TypeError` is raised and nothing is stored.
 
-        Conflicts are retried for `timeout`, which also bounds each request. After that, and after at least 32 of them,
-        the update puts without a condition and sets `is_unconditional` in its result. With `strict` it is refused with
-        `CONDITION_FAILED` instead. A bucket that has a type is refused with `BUCKET_IS_TYPED`: use `apply`.
+        Conflicts are retried for `timeout`, which also bounds each request. After that, the update is refused with
+        `CONDITION_FAILED`. With `strict=False` it goes on for at least 32 conflicts, then puts without a condition, and
+        sets `is_unconditional` in its result. A bucket that has a type is refused with `BUCKET_IS_TYPED`: use `apply`.
 
         The new value keeps the content type and metadata of the first value read. Unless `ttl` is given, it expires
         when the last of the values read would have. The other options are those of `put`.

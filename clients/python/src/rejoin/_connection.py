@@ -103,6 +103,11 @@ class Connection:
         self._has_tls = security.credentials is not None
         has_plain_token = security.token is not None and not self._has_tls
         self._proxy = choose_proxy(address, has_plain_token=has_plain_token, can_tunnel=has_core)
+        # Why no request may be sent here, if none may.
+        self.refusal = self._proxy.refusal
+        if security.exposes_token(address):
+            advice = "pass `tls`, or `plain_text='private-network'`"
+            self.refusal = f"the token would travel to {address} in plain text; {advice}"
         options = (*_CHANNEL_OPTIONS, *self._proxy.options)
         if not has_core:
             self._channel = ForkedChannel(address, None if security.tls is None else security.tls._context())

@@ -35,6 +35,7 @@ class Description:
     w: int | None = None
     quorum: kv_pb2.Quorum.ValueType = kv_pb2.QUORUM_UNSPECIFIED
     uses_write_tokens: bool = False
+    layout: str = ""
 
     @property
     def is_per_zone(self) -> bool:
@@ -76,6 +77,7 @@ class Descriptions:
                 found.w,
                 found.quorum,
                 reply.bucket.uses_write_tokens,
+                reply.bucket.layout,
             )
         except UnavailableError:
             old, _ = self._known.get(bucket, (Description(), 0.0))

@@ -1,6 +1,6 @@
 """An open document of a bucket that merges edits.
 
-Invariant: `value` differs from the first document of the base only by the application's own changes.
+Invariant: a save's `from` is what was stored, byte for byte, and its `to` differs only by the application's changes.
 """
 
 from __future__ import annotations
@@ -8,35 +8,91 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import Any, Generic, Protocol, TypeVar, Unpack
 
+from rejoin._codecs import Codec
+from rejoin._draft import Draft
+from rejoin._dump import Dump
 from rejoin._errors import RefusedError, RejoinError, UnavailableError
-from rejoin._exact_json import decode, encode
-from rejoin._options import WriteOptions, request_fields
-from rejoin._saves import Base
-from rejoin._values import Applied, Quorum, Read
+from rejoin._exact_json import Json, fingerprint, plain, write_exact
+from rejoin._layout import Layout
+from rejoin._options import ApplyOptions, DeleteOptions, WriteOptions, request_fields
+from rejoin._refresh import Refresh
+from rejoin._saves import Base, Save
+from rejoin._values import Applied, Quorum, Read, Written
 
-if TYPE_CHECKING:
-    from rejoin._bucket import Bucket
+T = TypeVar("T")
+
+_EMPTY = b"{}"
+# The value of a missing key whose type has required fields.
+_UNSET: Any = object()
 
 
-class Document:
-    """Made by `Bucket.open`. Change `value`, and call `save`. Concurrent calls take turns."""
+class Store(Protocol):
+    """The requests that a document makes of its bucket."""
 
-    value: dict[str, Any]
-    """Empty for a missing key. A save replaces it by a new object, so keep no references to its parts."""
-    siblings: tuple[dict[str, Any], ...]
+    name: str
+
+    async def get(self, key: bytes, *, quorum: Quorum | None, timeout: float | None) -> Read: ...
+
+    async def apply(self, key: bytes, operation: bytes, **options: Unpack[ApplyOptions]) -> Applied: ...
+
+    async def delete(self, key: bytes, **options: Unpack[DeleteOptions]) -> Written: ...
+
+
+class Document(Generic[T]):
+    """Made by `Bucket.open` or `Bucket.restore`. Change `value`, and call `save`. Concurrent calls take turns."""
+
+    siblings: tuple[T, ...] = ()
     """Empty, unless a field has concurrent values that no rule decides. `value` then starts as the first of these."""
     warnings: tuple[str, ...] = ()
     """Those of the last save, such as that a removal has voided a change."""
 
-    def __init__(self, bucket: Bucket, key: bytes, read: Read) -> None:
-        self._bucket = bucket
+    def __init__(self, store: Store, key: bytes, codec: Codec[T], layout: Layout) -> None:
+        self._store = store
         self._key = key
+        self._codec = codec
+        self._layout = layout
         self._turn = asyncio.Lock()
-        # The start and the result of a save that may be stored, and whose context is not known yet.
-        self._pending: tuple[Base, bytes] | None = None
-        self._show_read(read)
+        self._value: T = _UNSET
+        self._base = Base(b"", [])
+        self._draft = Draft(codec, _EMPTY, {})
+        # What the type makes of a missing key, unless that is nothing.
+        self._defaults: bytes | None = None
+        # A save that may be stored, and whose context is not known yet.
+        self._pending: Save | None = None
+
+    @classmethod
+    def _opened(cls, store: Store, key: bytes, codec: Codec[T], layout: Layout, read: Read) -> Document[T]:
+        document = cls(store, key, codec, layout)
+        document._show_read(read)
+        return document
+
+    @classmethod
+    def _restored(cls, store: Store, codec: Codec[T], text: str) -> Document[T]:
+        dump = Dump.read(text, store.name)
+        document = cls(store, dump.key, codec, dump.layout)
+        document._go_on_from(dump.base.context, dump.base.documents)
+        if dump.draft is not None:
+            document._show_value(dump.draft)
+        document._defaults, document._pending = dump.defaults, dump.pending
+        return document
+
+    @property
+    def value(self) -> T:
+        """The document. Saves and reloads change it in place, so you may keep references to it and to its parts.
+
+        For a missing key it is empty, or has the type's defaults. If the type has required fields, assign it first.
+        """
+        if self._value is _UNSET:
+            raise LookupError(
+                f"the key {self._key!r} has no document, and its type has required fields; assign `value`"
+            )
+        return self._value
+
+    @value.setter
+    def value(self, value: T) -> None:
+        self._value = value
 
     @property
     def exists(self) -> bool:
@@ -44,11 +100,12 @@ class Document:
         return bool(self._base.documents)
 
     async def save(self, **options: Unpack[WriteOptions]) -> None:
-        """Stores the changes to `value`, which then is the merged document.
+        """Stores the changes to `value`, and then merges those of other writers into it.
 
         If `value` is changed while the save is in flight, it stays as it is, and the next save stores those changes.
         After an error it is unchanged too. After `UnknownOutcomeError`, call `save` again: it repeats the request under
         the same id. `DOCUMENT_GONE` means that the document was deleted or has expired; `reload` to start again.
+        `UNCLEAR_EDIT` means that several changes of one list cannot be told apart; nothing was sent.
         """
         await self._save(options, settles=False)
 
@@ -56,65 +113,99 @@ class Document:
         """As `save`, and `value` also decides every field in which the `siblings` differ."""
         await self._save(options, settles=True)
 
+    async def save_copy(self, copy: T, **options: Unpack[WriteOptions]) -> None:
+        """A save for programs that keep their own copy of the document, which lacks the edits of other writers.
+
+        It stores what differs between `copy` and the previous one, or the document as it was last shown. `value` then
+        is `copy`, and nothing is merged into it until you call `save` or `reload`.
+        """
+        request_fields(options, WriteOptions)
+        async with self._turn:
+            draft = self._draft.with_changes(self._codec.encode(copy), self._layout)
+            self._value = copy
+            applied = await self._store_draft(draft, options, settles=False, omit_value=True)
+            self._go_on_from(applied.context, [draft.text])
+
     async def reload(self, *, quorum: Quorum | None = None, timeout: float | None = None) -> None:
         """Gets the document again, and discards unsaved changes."""
         async with self._turn:
-            self._show_read(await self._bucket.get(self._key, quorum=quorum, timeout=timeout))
+            self._show_read(await self._store.get(self._key, quorum=quorum, timeout=timeout))
 
     async def delete(self, **options: Unpack[WriteOptions]) -> None:
         """Deletes the document, with any concurrent edits. `value` is then empty, and a save creates the key again."""
         async with self._turn:
             if not self.exists:
                 await self._confirm(options)
-            deleted = await self._bucket.delete(self._key, context=self._base.context, **options)
+            deleted = await self._store.delete(self._key, context=self._base.context, **options)
             self._show(deleted.context, [])
             self.warnings = deleted.warnings
+
+    def dump(self) -> str:
+        """All that `Bucket.restore` needs to go on later, with the unsaved changes and any save of unknown outcome.
+
+        It sends nothing. If a save would fail before it is sent, `dump` fails in the same way.
+        """
+        draft = None
+        if self._value is not _UNSET:
+            draft = self._draft.with_changes(self._codec.encode(self._value), self._layout).text
+        return Dump(self._store.name, self._key, self._layout, self._base, self._defaults, draft, self._pending).write()
 
     async def _save(self, options: WriteOptions, *, settles: bool) -> None:
         request_fields(options, WriteOptions)
         async with self._turn:
-            to = encode(self.value)
-            self.warnings = ()
-            if self._pending and (settles or self._pending[1] != to):
-                await self._confirm(options)
-            start = Base(self._base.context, self._base.documents[: None if settles else 1])
-            applied = await self._send(self._pending or (start, to), options, omit_value=False)
+            edited = self._codec.encode(self.value)
+            draft, mark = self._draft.with_changes(edited, self._layout), _mark(edited)
+            applied = await self._store_draft(draft, options, settles=settles, omit_value=False)
             # The save is stored, so what follows must not fail it.
             with contextlib.suppress(RejoinError):
-                await self._on_saved(applied, to, options)
+                await self._on_saved(applied, draft.text, mark, options)
 
-    async def _on_saved(self, applied: Applied, to: bytes, options: WriteOptions) -> None:
+    async def _store_draft(self, draft: Draft, options: WriteOptions, *, settles: bool, omit_value: bool) -> Applied:
+        self.warnings = ()
+        if self._pending and (settles or self._pending.to != draft.text):
+            await self._confirm(options)
+        documents = [self._defaults] if self._defaults else self._base.documents[: None if settles else 1]
+        save = self._pending or Save(Base(self._base.context, documents), draft.text, bool(self._defaults))
+        earlier, self._draft = self._draft, draft
+        try:
+            return await self._send(save, options, omit_value=omit_value)
+        except (RefusedError, UnavailableError):
+            # If the application takes its change back, the item must get back what the type lacks.
+            self._draft = earlier
+            raise
+
+    async def _on_saved(self, applied: Applied, to: bytes, mark: bytes | None, options: WriteOptions) -> None:
         if applied.view is None:
             self._go_on_from(applied.context, [to])
-        elif self._is_still(to):
-            self._show(applied.context, [applied.view])
-        else:
+        elif not self._show_if_still(mark, applied.context, [applied.view]):
             await self._confirm(options)
         if applied.siblings:
-            read = await self._bucket.get(self._key, quorum=options.get("quorum"), timeout=options.get("timeout"))
-            if len(read.values) > 1 and self._is_still(to):
-                self._show_read(read)
+            read = await self._store.get(self._key, quorum=options.get("quorum"), timeout=options.get("timeout"))
+            if len(read.values) > 1:
+                self._show_if_still(mark, read.context, _latest_first(read))
 
     async def _confirm(self, options: WriteOptions) -> None:
         """Repeats the pending save, for the context of its own document, which later changes have started from."""
         if pending := self._pending:
             applied = await self._send(pending, options, omit_value=True)
-            self._go_on_from(applied.context, [pending[1]])
+            self._go_on_from(applied.context, [pending.to])
 
-    async def _send(self, save: tuple[Base, bytes], options: WriteOptions, *, omit_value: bool) -> Applied:
-        start, to = save
+    async def _send(self, save: Save, options: WriteOptions, *, omit_value: bool) -> Applied:
         earlier, self._pending = self._pending, save
         try:
-            applied = await self._bucket.apply(
+            applied = await self._store.apply(
                 self._key,
-                start.operation(to),
-                context=start.context,
-                request_id=start.request_id,
+                save.start.operation(save.to),
+                context=save.start.context,
+                request_id=save.start.request_id,
                 omit_value=omit_value,
                 **options,
             )
-        except RefusedError:
+        except RefusedError as error:
             self._pending = None
+            # A node of 0.5.0 takes the defaults for a document that has been deleted.
+            if save.is_from_defaults and error.reason == "DOCUMENT_GONE":
+                return await self._send(Save(Base(save.start.context, []), save.to), options, omit_value=omit_value)
             raise
         except UnavailableError:
             self._pending = earlier
@@ -122,22 +213,65 @@ class Document:
         self.warnings = tuple(dict.fromkeys(self.warnings + applied.warnings))
         return applied
 
-    def _is_still(self, sent: bytes) -> bool:
+    def _show_if_still(self, mark: bytes | None, context: bytes, documents: Sequence[bytes]) -> bool:
+        """Shows the result of a save, unless the value has changed meanwhile or the result does not fit its type."""
         try:
-            return encode(self.value) == sent
+            if _mark(self._codec.encode(self._value)) != mark:
+                return False
         except (TypeError, ValueError, RuntimeError):
             return False
+        try:
+            self._show(context, documents)
+        except ValueError as error:
+            self.warnings += (f"the save is stored, but the merged document does not fit its type: {error}",)
+            return False
+        return True
 
     def _show_read(self, read: Read) -> None:
-        latest_first = sorted(read.values, key=lambda value: value.written_at, reverse=True)
-        self._show(read.context, [value.data for value in latest_first])
+        self._show(read.context, _latest_first(read))
 
     def _show(self, context: bytes, documents: Sequence[bytes]) -> None:
-        values = [decode(document) for document in documents]
-        self._go_on_from(context, [encode(value) for value in values])
-        self.value = values[0] if values else {}
+        """Changes nothing if a document does not fit the type."""
+        siblings = self._decode_siblings(documents)
+        defaults = None
+        if documents:
+            self._show_value(documents[0])
+        else:
+            defaults = self._show_defaults()
+        self._base, self._pending, self._defaults, self.siblings = Base(context, documents), None, defaults, siblings
+
+    def _show_defaults(self) -> bytes | None:
+        try:
+            self._show_value(_EMPTY)
+        except ValueError:
+            self._value, self._draft = _UNSET, Draft(self._codec, _EMPTY, {})
+            return None
+        defaults = self._codec.encode(self._value)
+        self._draft = Draft.new(self._codec, write_exact(plain(defaults)), defaults)
+        return self._draft.text if defaults else None
+
+    def _show_value(self, document: bytes) -> None:
+        decode, encode = self._codec.decode, self._codec.encode
+        value = decode(document)
+        seen = encode(value)
+        if self._value is not _UNSET:
+            value = Refresh().value(self._value, value, self._layout)
+            if encode(value) != seen:
+                value = Refresh(separates=True).value(value, decode(document), self._layout)
+                seen = encode(value)
+        self._value, self._draft = value, Draft.new(self._codec, document, seen)
 
     def _go_on_from(self, context: bytes, documents: Sequence[bytes]) -> None:
-        self._base = Base(context, documents)
-        self._pending = None
-        self.siblings = tuple(map(decode, documents)) if len(documents) > 1 else ()
+        self.siblings = self._decode_siblings(documents)
+        self._base, self._pending, self._defaults = Base(context, documents), None, None
+
+    def _decode_siblings(self, documents: Sequence[bytes]) -> tuple[T, ...]:
+        return tuple(map(self._codec.decode, documents)) if len(documents) > 1 else ()
+
+
+def _latest_first(read: Read) -> list[bytes]:
+    return [value.data for value in sorted(read.values, key=lambda value: value.written_at, reverse=True)]
+
+
+def _mark(tree: Json) -> bytes | None:
+    return fingerprint(tree) or fingerprint(plain(tree))

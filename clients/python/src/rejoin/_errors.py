@@ -25,10 +25,6 @@ WRONG_CLUSTER = "WRONG_CLUSTER"
 TOKEN_UNUSABLE = "TOKEN_UNUSABLE"
 
 CODES = {code.value[0]: code for code in StatusCode}
-_TRANSIENT_CODES = {StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED}
-_TRANSIENT_REASONS = {"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"}
-# Answers of a node that is cut off from its peers, or about to go.
-_DOUBTFUL_REASONS = {"NOT_STORED", "TOO_FEW_REPLICAS", "TOO_FEW_PRIMARIES", "STOPPING", "OUTCOME_UNKNOWN"}
 _REQUEST_AT_FAULT = {
     StatusCode.INVALID_ARGUMENT,
     StatusCode.NOT_FOUND,
@@ -45,6 +41,8 @@ class RejoinError(Exception):
     _advice = ""
     # The reason alone does not tell: the client also reports `OVERLOADED` when its own request slots are taken.
     _is_node_overloaded = False
+    # What a node has said about another attempt. Empty if the error is not a node's.
+    _retry = ""
 
     def __init__(self, message: str, reason: str = "") -> None:
         super().__init__(message, reason)
@@ -92,38 +90,48 @@ class Effect(enum.Enum):
 
 @dataclass(frozen=True)
 class Failure:
-    """How an attempt ended. `reason`, `outcome` and `write_token` are empty unless a node gave them."""
+    """How an attempt ended. The fields after `message` are empty unless a node gave them."""
 
     code: StatusCode
     message: str
     reason: str = ""
     outcome: str = ""
     write_token: str = ""
+    retry: str = ""
 
     @classmethod
     def of_call(cls, error: AioRpcError) -> Failure:
         info = _error_info(error)
-        outcome, write_token = info.metadata.get("outcome", ""), info.metadata.get("write_token", "")
-        return cls(error.code(), error.details() or error.code().name, info.reason, outcome, write_token)
+        hints = (info.metadata.get(name, "") for name in ("outcome", "write_token", "retry"))
+        return cls(error.code(), error.details() or error.code().name, info.reason, *hints)
 
     @classmethod
     def of_item(cls, error: kv_pb2.ItemError) -> Failure:
         code = CODES.get(error.code, StatusCode.UNKNOWN)
-        return cls(code, error.message, error.reason, error.outcome, error.write_token)
+        return cls(code, error.message, error.reason, error.outcome, error.write_token, error.retry)
 
     def blames_request(self) -> bool:
         return self.code in _REQUEST_AT_FAULT
 
     def error(self, effect: Effect) -> RejoinError:
-        if self.outcome == "not-stored" or self.write_token:
-            is_refused = self.code not in _TRANSIENT_CODES and self.reason not in _TRANSIENT_REASONS
-        elif effect is Effect.WRITE:
-            return UnknownOutcomeError(self.message, self.reason)
-        else:
-            is_refused = self.blames_request()
-        error = (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
-        error._is_node_overloaded = self.reason == "OVERLOADED"
+        if effect is Effect.WRITE and self.outcome != "not-stored" and not self.write_token:
+            return self.as_error(UnknownOutcomeError)
+        is_refused = self._retry_hint() == "no" if self.reason else self.blames_request()
+        return self.as_error(RefusedError if is_refused else UnavailableError)
+
+    def as_error(self, kind: type[RejoinError]) -> RejoinError:
+        error = kind(self.message, self.reason)
+        error._is_node_overloaded = self.reason == "OVERLOADED" and kind is not UnknownOutcomeError
+        error._retry = self._retry_hint()
         return error
+
+    def _retry_hint(self) -> str:
+        if self.retry or not self.reason:
+            return self.retry
+        # A node of 0.5.0 gives none.
+        if self.code is StatusCode.DEADLINE_EXCEEDED or self.reason == "OVERLOADED":
+            return "later"
+        return "elsewhere" if self.code in (StatusCode.UNAVAILABLE, StatusCode.INTERNAL) else "no"
 
 
 def call_error(code: StatusCode, message: str, details: bytes | None = None) -> AioRpcError:
@@ -138,7 +146,7 @@ def is_answer(error: RejoinError) -> bool:
 
 def casts_doubt(error: RejoinError) -> bool:
     """Whether the next request had better go to another node."""
-    return not is_answer(error) or error.reason in _DOUBTFUL_REASONS
+    return error._retry == "elsewhere" if error._retry else not is_answer(error)
 
 
 def may_try_another_node(error: RejoinError) -> bool:

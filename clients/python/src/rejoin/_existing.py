@@ -1,11 +1,12 @@
 """Checks whether a bucket that `create_bucket` could not create exists, and how it differs from the one asked for.
 
-Invariant: only properties that were given are compared, and a comparison that cannot be made finds no difference.
+Invariant: only properties that were given are compared, and a bucket passes only if it is known to have the rules.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 
@@ -18,10 +19,17 @@ from rejoin.v1 import buckets_pb2, plugins_pb2
 _DIGEST_PREFIX_MIN = 6
 
 
+class Difference(NamedTuple):
+    text: str
+    """Such as `n=3, not 2`."""
+    is_essential: bool
+    """Whether the bucket lacks a rule or a kind of value that the program relies on."""
+
+
 async def differences(
     cluster: Cluster, bucket: str, wanted: buckets_pb2.Properties, refusal: RefusedError, timeout: float | None
-) -> list[str]:
-    """Each as `n=3, not 2`. Raises `refusal`, the answer to the creation, unless the bucket exists."""
+) -> list[Difference]:
+    """Raises `refusal`, the answer to the creation, unless the bucket exists."""
 
     async def describe(node: Node, timeout: float) -> buckets_pb2.Properties:
         request = buckets_pb2.DescribeBucketRequest(bucket=bucket)
@@ -37,16 +45,17 @@ async def differences(
         raise refusal
     if is_known_to_exist and not wanted.ListFields():
         return []
+    names_plugin = wanted.type or wanted.resolver.plugin or wanted.validator.plugin
     try:
         found = await cluster.call(Effect.READ, describe, (bucket, "Describe"), timeout)
         is_known_to_exist = True
         plugins: Sequence[plugins_pb2.PluginStatus] = ()
-        if wanted.type or wanted.resolver.plugin or wanted.validator.plugin:
+        if names_plugin:
             plugins = await cluster.call(Effect.READ, list_plugins, ("", "List"), timeout)
     except (RefusedError, UnavailableError) as error:
-        if is_known_to_exist:
+        if is_known_to_exist and not (names_plugin or wanted.edits or wanted.exact):
             return []
-        if isinstance(error, UnavailableError):
+        if is_known_to_exist or isinstance(error, UnavailableError):
             raise
         if error.reason == NO_SUCH_BUCKET:
             message = f"there is no bucket {bucket}, and only an administrator may create it"
@@ -57,24 +66,31 @@ async def differences(
 
 def compare(
     wanted: buckets_pb2.Properties, found: buckets_pb2.Properties, plugins: Sequence[plugins_pb2.PluginStatus]
-) -> list[str]:
+) -> list[Difference]:
     """`plugins` says which version a name means."""
     differing = []
     for path, asked, actual in _given(wanted, found):
+        is_essential = path in ("edits", "exact") and asked is True
         if path == "type":
             is_meant = _is_meant(wanted.type, found.resolver.plugin, plugins)
             if found.type and (wanted.type.partition("@")[0] == found.type if is_meant is None else is_meant):
                 continue
             if found.type:
                 actual, asked = _labels(found.resolver.plugin, wanted.type, plugins, found.type)
+            is_essential = _name(actual) != _name(asked)
         elif path.endswith(".plugin"):
             if _is_meant(str(asked), str(actual), plugins):
                 continue
             actual, asked = _labels(str(actual), str(asked), plugins)
+            is_essential = _name(actual) != _name(asked)
         elif asked == actual:
             continue
-        differing.append(f"{path}={actual!r}, not {asked!r}")
+        differing.append(Difference(f"{path}={actual!r}, not {asked!r}", is_essential))
     return differing
+
+
+def _name(label: object) -> str:
+    return str(label).partition("@")[0]
 
 
 def _is_meant(wanted: str, bound: str, plugins: Sequence[plugins_pb2.PluginStatus]) -> bool | None:

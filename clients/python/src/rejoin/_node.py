@@ -67,7 +67,6 @@ class Node:
         self.on_new_link: set[Callable[[Node], None]] = set()
         self._authorization = () if security.token is None else (("authorization", f"Bearer {security.token}"),)
         self._origin = origin
-        self._exposes_token = security.exposes_token(address)
         self._dial = functools.partial(Link, address, security, lambda: self.metadata, pipelining)
         self._probe_time = probe_time
         self._report = report
@@ -137,16 +136,17 @@ class Node:
         return UnavailableError(f"{REQUESTS_MAX} requests are in flight at {self.address}", "OVERLOADED")
 
     def check_usable(self) -> None:
-        if self._exposes_token:
-            raise RefusedError(
-                f"the token would travel to {self.address} in plain text; pass `tls`, or `plain_text='private-network'`"
-            )
+        if refusal := self.link.connection.refusal:
+            raise RefusedError(refusal)
         if self.is_closed:
             raise self._closed()
 
     async def connect(self, connection: Connection, timeout: float) -> None:
         """Raises an error after which nothing was sent, unless the connection is established in time."""
         self.check_usable()
+        # The environment may name a proxy only since the link was made.
+        if connection.refusal:
+            raise RefusedError(connection.refusal)
         if not await connection.connect(timeout):
             raise connection.unreachable()
 

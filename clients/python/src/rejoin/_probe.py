@@ -46,7 +46,7 @@ async def probe(
                 return link
             # Writes must still work behind a proxy that does not pass health checks on.
             if failure.reason == WRONG_CLUSTER or not failure.blames_request():
-                return UnavailableError(failure.message, failure.reason)
+                return failure.as_error(UnavailableError)
         waiting.on_answer(time.monotonic() - sent_at, wait)
         return link
 

@@ -1,13 +1,12 @@
 """Whether a connection goes through the HTTP proxy that the environment names.
 
-Invariant: no connection to loopback does, and a token in plain text never does without a warning.
+Invariant: no connection to loopback does, and a token in plain text never does.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ipaddress
-import logging
 import os
 from dataclasses import dataclass
 from urllib.parse import urlsplit
@@ -24,6 +23,8 @@ class ProxyChoice:
 
     options: tuple[tuple[str, int | str], ...] = ()
     advice: str = ""
+    refusal: str = ""
+    """Why no request may be sent to the address."""
 
 
 def choose_proxy(address: str, *, has_plain_token: bool, can_tunnel: bool) -> ProxyChoice:
@@ -34,8 +35,8 @@ def choose_proxy(address: str, *, has_plain_token: bool, can_tunnel: bool) -> Pr
     if not can_tunnel:
         return ProxyChoice(_DIRECT, proxy and f"{proxy} was not used, because a forked or gevent process cannot")
     if has_plain_token and proxy:
-        message = "%s can read the token on its way to %s; pass `tls`, or add the host to no_proxy"
-        logging.getLogger("rejoin").warning(message, proxy, address)
+        refusal = f"{proxy} could read the token on its way to {address}; pass `tls`, or add {host} to no_proxy"
+        return ProxyChoice(refusal=refusal)
     return ProxyChoice((), proxy and f"check {proxy}, or add {host} to no_proxy")
 
 

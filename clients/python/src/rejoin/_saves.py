@@ -41,3 +41,13 @@ class Base:
         # The caller goes on from its own value, so it needs the context of that.
         save.omit_value = True
         return save
+
+
+@dataclass(frozen=True)
+class Save:
+    """One save of an open document."""
+
+    start: Base
+    to: bytes
+    is_from_defaults: bool = False
+    """Whether the key was missing, and `start` has the defaults of the application's type."""

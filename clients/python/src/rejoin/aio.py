@@ -195,8 +195,9 @@ class Client:
 
         `type` is a data type, such as `counter`. A plugin is given as `push_plugin` returned it, or by its name,
         `name@version` or digest; its params become JSON if they are a mapping. An existing bucket is never changed:
-        the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then a `UserWarning` names each given
-        property that the bucket does not have. A plugin's name means its newest version, unless it is built in.
+        the call is refused with `BUCKET_EXISTS`, unless `exist_ok` is set. Then it is refused with `BUCKET_DIFFERS` if
+        the bucket lacks the given `type`, `resolver`, `validator`, `edits` or `exact`. A `UserWarning` names any other
+        difference, such as another version of a plugin. A name means the newest version, unless it is built in.
 
         A resolver that merges the parts of a value, such as `shopping-cart`, needs `edits=True` or `edits=False`. One
         that breaks a law which it claims is refused with `UNLAWFUL_RESOLVER`, unless `allow_unlawful` is set.
@@ -252,7 +253,10 @@ class Client:
                 raise
             if differing := await differences(self._cluster, name, merged, error, timeout):
                 advice = "it stays as it is; to change a bucket, use `rejoin deploy`"
-                warnings.warn(f"the bucket {name} exists with {'; '.join(differing)}: {advice}", stacklevel=2)
+                message = f"the bucket {name} exists with {'; '.join(found.text for found in differing)}: {advice}"
+                if any(found.is_essential for found in differing):
+                    raise RefusedError(message, "BUCKET_DIFFERS") from None
+                warnings.warn(message, stacklevel=2)
 
     async def push_plugin(self, wasm: bytes, *, timeout: float = _PLUGIN_TIMEOUT_S) -> Plugin:
         """Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat."""

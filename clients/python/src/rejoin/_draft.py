@@ -1,0 +1,59 @@
+"""The JSON that stands behind the application's value.
+
+Invariant: a draft differs from the stored document only by changes that the application has made.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import operator
+from dataclasses import dataclass
+from typing import Any
+
+from rejoin._codecs import UNTYPED, Codec
+from rejoin._exact_json import Json, read_exact, write_exact
+from rejoin._layout import Layout
+from rejoin._patch import Patch, Path
+
+
+@dataclass(frozen=True)
+class Draft:
+    """A document, and how the application's type wrote it when the two last agreed."""
+
+    codec: Codec[Any]
+    text: bytes
+    seen: Json
+
+    @classmethod
+    def new(cls, codec: Codec[Any], text: bytes, encoded: Json) -> Draft:
+        # An untyped value is its own tree, which the application goes on changing. The text says as much.
+        return cls(codec, text, None if codec is UNTYPED else encoded)
+
+    def with_changes(self, edited: Json, layout: Layout) -> Draft:
+        stored = read_exact(self.text)
+        seen = json.loads(self.text) if self.seen is None else self.seen
+
+        def written(patch: Patch) -> bytes:
+            return write_exact(patch.value(stored, seen, edited, layout))
+
+        text = written(patch := Patch(keeps_items=self.codec is UNTYPED))
+        if patch.filled_in:
+            # The default of a whole object, such as `{"a": 1}` for a dict, is gone once a part of it is stored.
+            partial, whole = self._shown(text), self._shown(written(Patch(False, set(patch.filled_in))))
+            if lost := {path for path in patch.filled_in if _at(partial, path) != _at(whole, path)}:
+                text = written(Patch(False, lost))
+        return Draft.new(self.codec, text, edited)
+
+    def _shown(self, text: bytes) -> Json:
+        try:
+            return self.codec.encode(self.codec.decode(text))
+        except ValueError:
+            return None
+
+
+def _at(tree: Json, path: Path) -> Json:
+    try:
+        return functools.reduce(operator.getitem, path, tree)
+    except (LookupError, TypeError):
+        return None

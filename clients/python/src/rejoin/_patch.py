@@ -1,0 +1,172 @@
+"""Carries the application's changes over to the stored document.
+
+`seen` is the document as the application's type wrote it when it was shown, and `edited` as the type writes it now.
+
+Invariant: wherever `seen` equals `edited`, the result has what is stored.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Sequence
+from dataclasses import dataclass, field
+from decimal import Decimal
+
+from rejoin._errors import RefusedError
+from rejoin._exact_json import Json, differing, fingerprint, plain
+from rejoin._layout import Layout
+from rejoin._origins import find_origins, is_in_place
+from rejoin._pairing import Pairing
+
+Path = tuple[str | int, ...]
+
+_ABSENT = object()
+
+
+@dataclass
+class Patch:
+    """One pass over a document. The stored tree is exact, and so is the result."""
+
+    keeps_items: bool
+    """Whether the type is known to show every stored item in its place."""
+    written_whole: Collection[Path] = ()
+    """Those of `filled_in` that are to be stored with their defaults."""
+    filled_in: list[Path] = field(default_factory=list)
+    """The changed objects that only the type had supplied."""
+
+    def value(self, stored: Json, seen: Json, edited: Json, layout: Layout, path: Path = ()) -> Json:
+        if isinstance(edited, dict) and isinstance(seen, dict):
+            if isinstance(stored, dict):
+                return self._object(stored, seen, edited, layout, path)
+            if stored in (_ABSENT, None) and path not in self.written_whole and _key(seen) != _key(edited):
+                self.filled_in.append(path)
+                return self._object({}, seen, edited, layout, path)
+        elif isinstance(edited, dict) and isinstance(stored, dict) and seen is _ABSENT:
+            return self._object(stored, {}, edited, layout, path)
+        elif isinstance(edited, list | tuple) and isinstance(stored, list) and isinstance(seen, list):
+            return self._array(stored, seen, list(edited), layout, path)
+        written = plain(edited)
+        return stored if seen == written and _key(seen) == _key(written) else written
+
+    def _object(self, stored: Json, seen: Json, edited: Json, layout: Layout, path: Path) -> Json:
+        result = dict(stored)
+        names = list(edited)
+        if names == list(seen):
+            before = list(seen.values())
+        else:
+            before = [seen.get(name, _ABSENT) for name in names]
+            for name in seen.keys() - edited.keys():
+                result.pop(name, None)
+        for index in differing(before, list(edited.values())):
+            if not isinstance(name := names[index], str):
+                raise TypeError(f"the names of a document's fields must be strings, not {name!r}")
+            item = self.value(stored.get(name, _ABSENT), before[index], edited[name], layout.field(name), (*path, name))
+            if item is not _ABSENT:
+                result[name] = item
+        return result
+
+    def _array(self, stored: list[Json], seen: list[Json], edited: list[Json], layout: Layout, path: Path) -> Json:
+        pairing = Pairing(seen, edited)
+        olds, news = pairing.old_left, pairing.new_left
+        pairing.match(fingerprint)
+        pairing.match(_key)
+        untouched = set(pairing.sources)
+        if layout.id_field is not None:
+            pairing.match(lambda item: _id(item, layout))
+        elif not layout.is_set and pairing.old_left == pairing.new_left:
+            pairing.add({index: index for index in pairing.new_left})
+        sources = pairing.sources
+        order = [sources[index] for index in news if index in sources]
+        is_reordered = order != sorted(order)
+
+        origins: dict[int, int] | None = None
+        if not (self.keeps_items or is_in_place(stored, seen)):
+            origins = find_origins(stored, seen, layout.id_field)
+            needed = [*pairing.old_left, *(old for new, old in sources.items() if is_reordered or new not in untouched)]
+            if not all(index in origins for index in needed):
+                raise _unclear(path, "which stored item the changed one is")
+
+        def origin(index: int) -> int | None:
+            return index if origins is None else origins.get(index)
+
+        def stored_at(index: int) -> Json:
+            return stored[index if origins is None else origins[index]]
+
+        # An item that is left over on each side may be one that was changed, and would lose what the type lacks.
+        may_be_changed = layout.id_field is None and not layout.is_set
+        if may_be_changed and any(isinstance(edited[index], dict | list | tuple) for index in pairing.new_left):
+            for index in pairing.old_left:
+                if isinstance(seen[index], dict | list) and not _is_intact(stored_at(index), seen[index]):
+                    raise _unclear(path, "which items were changed, and which were removed or added")
+
+        def item(index: int) -> Json:
+            if index not in sources:
+                return plain(edited[index])
+            if index in untouched:
+                return stored_at(sources[index])
+            return self.value(
+                stored_at(sources[index]), seen[sources[index]], edited[index], layout.items, (*path, index)
+            )
+
+        # What takes the place of each stored item that is affected, and what is inserted before it.
+        replaced: dict[int, list[Json]] = {place: [] for place in map(origin, olds) if place is not None}
+        inserted: defaultdict[int, list[Json]] = defaultdict(list)
+        if origins is not None:
+            replaced |= {index: [] for index in _repetitions(stored, origins, list(map(stored_at, pairing.old_left)))}
+        places = {new: place for new in news if new in sources and (place := origin(sources[new])) is not None}
+        # The stored order stays, even if the type sorts, unless the application has changed the order.
+        if is_reordered:
+            places = dict(zip(places, sorted(places.values()), strict=True))
+        changed = set(news)
+        following = len(stored)
+        for index in reversed(news):
+            if index + 1 < len(edited) and index + 1 not in changed:
+                found = origin(index + 1 + len(seen) - len(edited))
+                following = following if found is None else found
+            if index in places:
+                following = places[index]
+                replaced[following] = [item(index)]
+            elif index not in sources:
+                inserted[following].append(item(index))
+        result: list[Json] = []
+        start = 0
+        for place in sorted(replaced.keys() | inserted.keys()):
+            result += stored[start:place]
+            result += reversed(inserted.get(place, ()))
+            result += replaced.get(place, stored[place : place + 1])
+            start = place + 1
+        return result + stored[start:]
+
+
+def _repetitions(stored: Sequence[Json], origins: dict[int, int], removed: Sequence[Json]) -> list[int]:
+    """The hidden copies of removed items, which the type would show in their place."""
+    marks = set(map(fingerprint, removed))
+    shown = set(origins.values())
+    return [index for index, item in enumerate(stored) if index not in shown and fingerprint(item) in marks]
+
+
+def _key(value: Json) -> str:
+    """The same for equal values, whatever the order of their fields."""
+    return json.dumps(plain(value), sort_keys=True)
+
+
+def _id(item: Json, layout: Layout) -> Hashable | None:
+    return _key(item[layout.id_field]) if isinstance(item, dict) and layout.id_field in item else None
+
+
+def _is_intact(stored: Json, seen: Json) -> bool:
+    """Whether the type shows a value as it is stored."""
+    if isinstance(stored, dict) and isinstance(seen, dict):
+        return stored.keys() == seen.keys() and all(_is_intact(item, seen[name]) for name, item in stored.items())
+    if isinstance(stored, list) and isinstance(seen, list):
+        return len(stored) == len(seen) and all(map(_is_intact, stored, seen))
+    if isinstance(stored, bytes) and isinstance(seen, int | float):
+        return Decimal(stored.decode()) == Decimal(str(seen + 0))
+    return bool(stored == seen)
+
+
+def _unclear(path: Path, question: str) -> RefusedError:
+    place = "".join(f"[{step!r}]" for step in path)
+    advice = "save one change of this list at a time, or declare it with `byId` in the bucket's rule"
+    return RefusedError(f"in the list value{place}, it is unclear {question}; {advice}", "UNCLEAR_EDIT")

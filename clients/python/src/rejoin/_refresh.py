@@ -1,0 +1,148 @@
+"""Moves a new version of a document into the objects that the application already holds.
+
+Invariant: a dict, list, set, dataclass or model that is still part of the document stays the same object, unless it is
+frozen.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections.abc import Hashable
+from typing import Any
+
+from rejoin._exact_json import differing, fingerprint, unequal
+from rejoin._layout import Layout
+from rejoin._pairing import Pairing
+
+_SCALARS = frozenset({str, int, float, bool, type(None)})
+# Programs have far fewer types, unless they make them as they run.
+_TYPES_MAX = 1024
+
+
+class Refresh:
+    """One pass over a value.
+
+    It skips the parts that are equal, and so goes wrong if one object is at two places that now differ. With
+    `separates`, it visits everything, and leaves such an object only at the first of its places.
+    """
+
+    def __init__(self, *, separates: bool = False) -> None:
+        self._separates = separates
+        self._visited: set[int] = set()
+
+    def value(self, old: Any, new: Any, layout: Layout) -> Any:
+        """Returns `old` with the content of `new`, or else `new`."""
+        if type(new) in _SCALARS or not isinstance(old, type(new)) or id(old) in self._visited:
+            return new
+        if self._separates:
+            self._visited.add(id(old))
+        if isinstance(new, dict):
+            self._dict(old, new, layout)
+        elif isinstance(new, list):
+            self._list(old, new, layout)
+        elif isinstance(new, set):
+            old.clear()
+            old.update(new)
+        elif type(old) is type(new) and (record := _record(type(new))) and not record.is_frozen:  # type: ignore[arg-type]
+            self._record(old, new, record, layout)
+        else:
+            return new
+        return old
+
+    def _dict(self, old: dict[Any, Any], new: dict[Any, Any], layout: Layout) -> None:
+        names = list(new)
+        items = list(map(old.get, names))
+        skips = not self._separates and _is_json(items)
+        for index in differing(items, list(new.values())) if skips else range(len(names)):
+            items[index] = self.value(items[index], new[names[index]], layout.field(names[index]))
+        old.clear()
+        old.update(zip(names, items, strict=True))
+
+    def _list(self, old: list[Any], new: list[Any], layout: Layout) -> None:
+        if not self._separates and _is_json(old):
+            pairing = Pairing(old, new)
+            olds, news = pairing.old_left, pairing.new_left
+        else:
+            olds, news = list(range(len(old))), list(range(len(new)))
+            pairing = Pairing(list(map(_content, old)), list(map(_content, new)), unequal)
+        unpaired_olds, unpaired_news = set(pairing.old_left), set(pairing.new_left)
+        sources = dict(
+            zip((i for i in news if i not in unpaired_news), (i for i in olds if i not in unpaired_olds), strict=True)
+        )
+        if layout.id_field is not None:
+            name = _attribute(new[0], layout.id_field) if new else None
+            pairing.match(lambda item: _key(item[name]) if isinstance(item, dict) and name in item else None)
+        pairing.match(_key)
+        sources |= pairing.sources
+        if layout.id_field is None and not layout.is_set:
+            free = set(pairing.old_left)
+            for index in pairing.new_left:
+                if (source := sources.get(index - 1, index - 1) + 1) in free:
+                    sources[index] = source
+                    free.remove(source)
+        item_layout = layout.items
+        items = [self.value(old[sources[i]], new[i], item_layout) if i in sources else new[i] for i in news]
+        if len(old) == len(new):
+            for index, item in zip(news, items, strict=True):
+                old[index] = item
+        else:
+            start = (news or olds)[0]
+            old[start : start + len(olds)] = items
+
+    def _record(self, old: Any, new: Any, record: _Record, layout: Layout) -> None:
+        for name, stored_name in record.names.items():
+            if type(item := getattr(new, name, None)) not in _SCALARS:
+                item = self.value(getattr(old, name, None), item, layout.field(stored_name))
+            # A model's own `__setattr__` would validate a half-changed object, or refuse a frozen field.
+            object.__setattr__(old, name, item)
+
+
+@dataclasses.dataclass(frozen=True)
+class _Record:
+    """A dataclass or a pydantic model."""
+
+    names: dict[str, str]
+    """The name in the document for each attribute."""
+    is_frozen: bool
+
+
+@functools.lru_cache(_TYPES_MAX)
+def _record(kind: Any) -> _Record | None:
+    if hasattr(kind, "model_fields"):
+        names = {name: field.serialization_alias or name for name, field in kind.model_fields.items()}
+        names["__pydantic_fields_set__"] = ""
+        if kind.model_config.get("extra") == "allow":
+            names["__pydantic_extra__"] = ""
+        return _Record(names, kind.model_config.get("frozen", False))
+    if hasattr(kind, "__dataclass_params__"):
+        names = {field.name: field.name for field in dataclasses.fields(kind)}
+        return _Record(names, kind.__dataclass_params__.frozen)
+    return None
+
+
+def _is_json(items: list[Any]) -> bool:
+    """A guess that only affects speed: comparing records costs more than visiting them."""
+    return not items or type(items[0]) in _SCALARS or isinstance(items[0], dict | list)
+
+
+def _content(item: Any) -> Any:
+    """A record as a dict of its attributes."""
+    if (record := _record(type(item))) is None:  # type: ignore[arg-type]
+        return item
+    return getattr(item, "__dict__", None) or {name: getattr(item, name, None) for name in record.names}
+
+
+def _attribute(item: Any, stored_name: str) -> str:
+    record = _record(type(item))  # type: ignore[arg-type]
+    return (
+        next((name for name, stored in record.names.items() if stored == stored_name), stored_name)
+        if record
+        else stored_name
+    )
+
+
+def _key(item: Any) -> Hashable:
+    if isinstance(item, dict):
+        item = sorted(item.items(), key=lambda field: str(field[0]))
+    return fingerprint(item) or repr(item)

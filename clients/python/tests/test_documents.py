@@ -1,0 +1,425 @@
+"""What open documents send and show, against a store in memory that merges nothing."""
+
+import asyncio
+import copy
+import enum
+import json
+import random
+from collections import OrderedDict
+from dataclasses import dataclass, field, make_dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, Literal
+from uuid import UUID, uuid4
+
+import pydantic
+import pytest
+
+import rejoin
+from rejoin._codecs import Codec, codec_for
+from rejoin._document import Document
+from rejoin._layout import Layout
+
+BY_ID = {"fields": {"items": {"by": "id"}}}
+
+
+class Store:
+    """Answers a save with its `to`, or with `merged` once. `errors` are raised by the next saves."""
+
+    name = "lists"
+
+    def __init__(self, stored: str | None) -> None:
+        self.stored = stored
+        self.saves: list[tuple[str, dict[str, Any]]] = []
+        self.merged: str | None = None
+        self.errors: list[Exception] = []
+
+    def read(self) -> rejoin.Read:
+        values = [rejoin.Value(text.encode(), "", {}, datetime.now(UTC), None) for text in [self.stored] if text]
+        return rejoin.Read(tuple(values), b"read", False, "")
+
+    async def get(self, key: bytes, **_: Any) -> rejoin.Read:
+        return self.read()
+
+    async def apply(self, key: bytes, operation: bytes, **options: Any) -> rejoin.Applied:
+        self.saves.append((operation.decode(), options))
+        if self.errors:
+            raise self.errors.pop(0)
+        self.stored, self.merged = self.merged or self.to, None
+        return rejoin.Applied(None if options["omit_value"] else self.stored.encode(), b"saved", False)
+
+    async def delete(self, key: bytes, **_: Any) -> rejoin.Written:
+        raise NotImplementedError
+
+    @property
+    def to(self) -> str:
+        return self.saves[-1][0].rpartition(',"to":')[2][:-1]
+
+
+def opened(stored: str | None, model: Any = None, layout: object = "auto") -> tuple[Document[Any], Store]:
+    store = Store(stored)
+    codec = model if isinstance(model, Codec) else codec_for(model)
+    return Document._opened(store, b"k", codec, Layout(layout), store.read()), store
+
+
+def save(document: Document[Any]) -> None:
+    asyncio.run(document.save())
+
+
+@dataclass
+class Address:
+    city: str = ""
+    zip: str = ""
+
+
+@dataclass
+class Item:
+    id: int
+    name: str = ""
+    at: datetime | None = None
+
+
+@dataclass
+class Plain:
+    title: str = ""
+    address: Address = field(default_factory=Address)
+    items: list[Item] = field(default_factory=list)
+    slots: set[datetime] = field(default_factory=set)
+    limits: dict[str, int] = field(default_factory=lambda: {"a": 1})
+    ratio: float = 0.5
+
+
+class PydanticItem(pydantic.BaseModel):
+    id: int
+    name: str = ""
+    at: datetime | None = None
+
+
+class Pydantic(pydantic.BaseModel):
+    title: str = ""
+    address: Address = Address()
+    items: list[PydanticItem] = []
+    slots: set[datetime] = set()
+    limits: dict[str, int] = {"a": 1}
+    ratio: float = 0.5
+
+
+typed = pytest.mark.parametrize("model", [Plain, Pydantic])
+
+
+def lossy(traits: set[str]) -> Codec[Any]:
+    def record(fields: dict[str, Any]) -> dict[str, Any]:
+        if "drops" in traits:
+            fields.pop("hidden", None)
+        if "fills" in traits:
+            fields.setdefault("colour", "red")
+            fields["box"] = {"width": 1, "height": 2} | fields.get("box", {})
+        if "respells" in traits:
+            fields["at"] = datetime.fromisoformat(fields["at"]).astimezone(UTC).isoformat()
+        if "rounds" in traits:
+            fields["price"] = round(fields["price"], 1)
+        if "omits" in traits:
+            fields = {name: value for name, value in fields.items() if value != 0}
+        return fields
+
+    def decode(document: bytes) -> Any:
+        value = record(json.loads(document))
+        value["items"] = [record(item) for item in value["items"] if "filters" not in traits or item["id"] % 5]
+        if "sorts" in traits:
+            value["items"].sort(key=lambda item: item["price"])
+        return value
+
+    return Codec(decode, copy.deepcopy)
+
+
+@pytest.mark.parametrize("seed", range(400))
+def test_one_edit_changes_one_stored_path(seed: int) -> None:
+    draw = random.Random(seed)
+
+    def record(number: int) -> dict[str, Any]:
+        at = f"2026-01-0{draw.randint(1, 3)}T09:00:00.000+01:00"
+        price = draw.uniform(1, 9)
+        return {"id": 2**60 + number, "at": at, "price": price, "count": draw.randint(0, 1), "hidden": draw.random()}
+
+    names = ["drops", "fills", "respells", "rounds", "omits", "sorts", "filters"]
+    traits = {name for name in names if draw.random() < 0.5}
+    expected: dict[str, Any] = record(0) | {"items": [record(number) for number in range(1, draw.randint(4, 9))]}
+    document, store = opened(json.dumps(expected), lossy(traits), draw.choice(["auto", BY_ID]))
+    for step in range(3):
+        before, items = store.stored, document.value["items"]
+        shown = draw.choice([document.value, *items])
+        stored = next(item for item in [expected, *expected["items"]] if item["id"] == shown["id"])
+        match draw.choice(["set", "nest", "unset", "remove", "append"]):
+            case "nest" if "box" in shown:
+                shown["box"]["width"] = stored.setdefault("box", {})["width"] = 10 + step
+            case "unset" if "count" in shown:
+                del shown["count"], stored["count"]
+            case "remove" if shown is not document.value:
+                items.remove(shown)
+                expected["items"].remove(stored)
+            case "append":
+                items.append(record(100 + 5 * step))
+                expected["items"].append(copy.deepcopy(items[-1]))
+            case _:
+                shown["count"] = stored["count"] = 10 + step
+        save(document)
+        assert store.saves[-1][0].startswith(f'{{"from":{before},')
+        assert json.loads(store.to) == expected, traits
+
+
+@pytest.mark.parametrize("seed", range(200))
+def test_an_untyped_save_stores_the_value_and_shows_the_merged_one(seed: int) -> None:
+    draw = random.Random(seed)
+
+    def items() -> list[Any]:
+        choices: list[Any] = [0, 1, True, 1.0, 2.5, "%", None, [1], [True], {"id": 1}, {"id": 1, "n": 2}, {"id": 2}]
+        return copy.deepcopy([copy.copy(draw.choice(choices)) for _ in range(draw.randint(0, 6))])
+
+    stored, edited, merged = (json.dumps({"items": items()}, separators=(",", ":")) for _ in range(3))
+    document, store = opened(stored, None, draw.choice(["auto", BY_ID, {"fields": {"items": "set"}}]))
+    document.value["items"][:] = json.loads(edited)["items"]
+    store.merged = merged
+    save(document)
+    assert (store.to, json.dumps(document.value, separators=(",", ":"))) == (edited, merged)
+
+
+def test_untouched_numbers_keep_their_spelling_though_the_value_has_plain_floats() -> None:
+    document, store = opened('{"a":[1.50,1e400,-0,0.1234567890123456789012],"b":{"c":1E2,"d":1},"e":"\\ud800 %b"}')
+    assert {type(number) for number in document.value["a"]} == {float, int}
+    document.value["a"].insert(1, 7)
+    document.value["b"] = OrderedDict(d=True, c=100.0)
+    save(document)
+    assert store.to == '{"a":[1.50,7,1e400,-0,0.1234567890123456789012],"b":{"c":1E2,"d":true},"e":"\\ud800 %b"}'
+
+
+@pytest.mark.parametrize("bad", [{1}, b"1", float("nan"), {1: 2}, [{"a": {None: 2}}], object()])
+def test_what_json_cannot_hold_is_not_sent(bad: object) -> None:
+    for name in ("object", "list", "new"):
+        document, store = opened('{"object":{},"list":[{}]}')
+        document.value[name] = bad
+        with pytest.raises((TypeError, ValueError)):
+            save(document)
+        assert not store.saves
+
+
+@typed
+def test_a_typed_value_that_json_cannot_hold_is_not_sent(model: type) -> None:
+    document, store = opened('{"ratio":1}', model)
+    document.value.ratio = float("nan")
+    with pytest.raises(ValueError, match="JSON"):
+        save(document)
+    assert not store.saves
+
+
+@typed
+def test_a_member_is_removed_though_the_type_respells_and_reorders(model: type) -> None:
+    slots = [f"2026-01-0{day}T09:00:00.000+01:00" for day in (5, 3, 9, 1, 3)]
+    document, store = opened(json.dumps({"slots": slots, "new": 1}), model)
+    document.value.slots.remove(datetime.fromisoformat(slots[1]))
+    save(document)
+    assert json.loads(store.to) == {"slots": [slots[0], slots[2], slots[3]], "new": 1}
+
+
+@typed
+def test_a_filled_in_object_stores_only_what_it_needs(model: type) -> None:
+    document, store = opened("{}", model)
+    document.value.address.city = "Oslo"
+    document.value.limits["b"] = 2
+    save(document)
+    assert json.loads(store.to) == {"address": {"city": "Oslo"}, "limits": {"a": 1, "b": 2}}
+
+
+@typed
+def test_a_removal_with_a_change_needs_ids_only_if_the_type_loses_something(model: type) -> None:
+    lossless = '{"items":[{"id":1,"name":"","at":null},{"id":2,"name":"","at":null}]}'
+    lossy = '{"items":[{"id":1,"shop":"x"},{"id":2,"shop":"y"}]}'
+    for stored, layout, expected in (
+        (lossless, "auto", '{"items":[{"id":2,"name":"tea","at":null}]}'),
+        (lossy, BY_ID, '{"items":[{"id":2,"shop":"y","name":"tea"}]}'),
+    ):
+        document, store = opened(stored, model, layout)
+        del document.value.items[0]
+        document.value.items[0].name = "tea"
+        save(document)
+        assert store.to == expected
+    unclear, store = opened(lossy, model)
+    unclear.value = document.value
+    with pytest.raises(rejoin.RefusedError, match=r"value\['items'\].*byId.*UNCLEAR_EDIT"):
+        save(unclear)
+    assert not store.saves
+
+
+def test_a_type_that_rounds_and_sorts_is_not_paired_by_position() -> None:
+    codec = Codec(lambda text: {"a": sorted(map(round, json.loads(text)["a"]))}, copy.deepcopy)
+    document, store = opened('{"a":[2.4,1.2]}', codec)
+    document.value["a"].append(3)
+    save(document)
+    assert store.to == '{"a":[2.4,1.2,3]}'
+    del document.value["a"][0]
+    with pytest.raises(rejoin.RefusedError, match="UNCLEAR_EDIT"):
+        save(document)
+
+
+@typed
+def test_a_missing_key_is_saved_from_its_defaults_or_without_them_at_an_old_node(model: type) -> None:
+    document, store = opened(None, model)
+    document.value.title = "mine"
+    store.errors = [rejoin.RefusedError("gone", "DOCUMENT_GONE")]
+    save(document)
+    (first, options), (second, other_options) = ((json.loads(sent), options) for sent, options in store.saves)
+    assert first["to"] == second["to"] == first["from"] | {"title": "mine"}
+    assert (first["from"]["address"], second["from"]) == ({"city": "", "zip": ""}, None)
+    assert options["request_id"] != other_options["request_id"]
+
+
+@pytest.mark.parametrize("model", [Item, PydanticItem])
+def test_a_missing_key_has_no_value_if_the_type_has_required_fields(model: Any) -> None:
+    document, store = opened(None, model)
+    with pytest.raises(LookupError, match="assign `value`"):
+        save(document)
+    document.value = model(id=1)
+    save(document)
+    assert store.saves[0][0] == '{"from":null,"to":{"id":1,"name":"","at":null}}'
+
+
+def test_a_generated_default_is_no_edit() -> None:
+    document, store = opened('{"a":1}', make_dataclass("Stamped", [("id", UUID, field(default_factory=uuid4))]))
+    for _ in range(2):
+        save(document)
+        assert store.to == '{"a":1}'
+
+
+@pytest.mark.parametrize("model", [None, Plain, Pydantic])
+@pytest.mark.parametrize("layout", ["auto", BY_ID])
+def test_kept_references_follow_the_merged_document(model: Any, layout: object) -> None:
+    def fields(value: Any) -> Any:
+        return value if model is None else vars(value)
+
+    document, store = opened('{"items":[{"id":1,"name":"milk"},{"id":2},{"id":3,"name":"tea"}]}', model, layout)
+    kept = document.value
+    items = fields(kept)["items"]
+    tea = items[2]
+    store.merged = '{"items":[{"id":2},{"id":3,"name":"green tea"},{"id":4,"name":"jam"}]}'
+    save(document)
+    assert document.value is kept and fields(kept)["items"] is items and fields(tea)["name"] == "green tea"
+    fields(tea)["name"] = "black tea"
+    save(document)
+    assert store.to == '{"items":[{"id":2},{"id":3,"name":"black tea"},{"id":4,"name":"jam"}]}'
+
+
+def test_an_object_at_two_places_does_not_spread_another_writers_edit() -> None:
+    document, store = opened("{}")
+    document.value["home"] = document.value["work"] = {"city": "Oslo"}
+    store.merged = merged = '{"home":{"city":"Oslo"},"work":{"city":"Turku"}}'
+    save(document)
+    save(document)
+    assert store.to == merged
+
+
+def test_frozen_parts_are_replaced() -> None:
+    point = make_dataclass("Point", [("x", int)], frozen=True)
+    document, store = opened('{"at":{"x":1}}', make_dataclass("Shape", [("at", point)]))
+    kept, old = document.value, document.value.at
+    store.stored = '{"at":{"x":2}}'
+    asyncio.run(document.reload())
+    assert (kept.at.x, old.x) == (2, 1)
+
+
+@typed
+def test_a_merged_document_that_does_not_fit_fails_no_save(model: type) -> None:
+    document, store = opened("{}", model)
+    document.value.title = "mine"
+    store.merged = '{"title":"mine","items":7}'
+    save(document)
+    assert "does not fit" in document.warnings[0] and document.value.items == []
+    assert store.saves[-1][1]["omit_value"]
+
+
+def test_a_copy_goes_on_from_its_own_document() -> None:
+    document, store = opened('{"n":1.0}')
+    for title in ("one", "two"):
+        store.merged = '{"theirs":1}'
+        asyncio.run(document.save_copy({"n": 1.0, "title": title}))
+    operation, options = store.saves[-1]
+    assert operation == '{"from":{"n":1.0,"title":"one"},"to":{"n":1.0,"title":"two"}}'
+    assert (options["context"], options["omit_value"], document.value["title"]) == (b"saved", True, "two")
+
+
+@typed
+def test_a_refused_removal_can_be_taken_back(model: type) -> None:
+    document, store = opened(stored := '{"items":[{"id":1,"shop":"x"}]}', model)
+    item = document.value.items.pop()
+    store.errors = [rejoin.RefusedError("no", "REFUSED_BY_VALIDATOR")]
+    with pytest.raises(rejoin.RefusedError):
+        save(document)
+    document.value.items.append(item)
+    save(document)
+    assert store.to == stored
+
+
+@pytest.mark.parametrize("stored", [None, '{"items": [{"id": 9007199254740993, "shop": 1.50}]}'])
+@pytest.mark.parametrize("restored_as", [None, Plain, Pydantic])
+def test_a_restored_document_repeats_its_pending_save(stored: str | None, restored_as: Any) -> None:
+    document, store = opened(stored, Plain)
+    document.value.title = "sent"
+    store.errors = [rejoin.UnknownOutcomeError("lost")]
+    with pytest.raises(rejoin.UnknownOutcomeError):
+        save(document)
+    document.value.title = "unsaved"
+    save(Document._restored(store, codec_for(restored_as), document.dump()))
+    (lost, lost_options), (repeat, repeat_options), (last, _) = store.saves
+    assert (repeat, repeat_options["request_id"]) == (lost, lost_options["request_id"])
+    assert json.loads(last) == {"from": (sent := json.loads(lost)["to"]), "to": sent | {"title": "unsaved"}}
+
+
+def test_a_damaged_or_foreign_dump_is_refused() -> None:
+    document, store = opened('{"a":1}')
+    dump = document.dump()
+    for bad, message in (("", "damaged"), (dump[:-1], "damaged"), (dump.replace(" 1 ", " 2 ", 1), "format 2")):
+        with pytest.raises(ValueError, match=message):
+            Document._restored(store, codec_for(None), bad)
+    store.name = "other"
+    with pytest.raises(ValueError, match="bucket lists, not other"):
+        Document._restored(store, codec_for(None), dump)
+
+
+class Colour(enum.Enum):
+    RED = "red"
+
+
+@dataclass(slots=True)
+class Tree:
+    kind: Literal["leaf", "fork"]
+    colour: Colour
+    price: Decimal
+    pair: tuple[int, str]
+    children: "list[Tree]"
+    note: Any = None
+
+
+def test_a_dataclass_is_read_and_written_by_its_annotations() -> None:
+    leaf = {"kind": "leaf", "colour": "red", "price": "1.10", "pair": [1, "a"], "children": [], "note": {"a": [1]}}
+    codec, tree = codec_for(Tree), leaf | {"children": [leaf]}
+    value = codec.decode(json.dumps(tree).encode())
+    assert value.children == [Tree("leaf", Colour.RED, Decimal("1.10"), (1, "a"), [], {"a": [1]})]
+    assert codec.encode(value) == tree
+    with pytest.raises(ValueError, match=r"Tree\.children: Tree\.pair: expected int, but the document has True"):
+        codec.decode(json.dumps(leaf | {"children": [leaf | {"pair": [True, "a"]}]}).encode())
+    for unfit in (dict, make_dataclass("Blob", [("data", bytes)])):
+        with pytest.raises(TypeError, match="pydantic"):
+            codec_for(unfit)
+
+
+def test_a_models_aliases_and_computed_fields_are_respected() -> None:
+    class User(pydantic.BaseModel, strict=True):
+        first_name: str = pydantic.Field(alias="firstName")
+        born: datetime
+
+        @pydantic.computed_field
+        def initial(self) -> str:
+            return self.first_name[0]
+
+    document, store = opened('{"firstName":"Ann","born":"2000-01-01T00:00:00.000Z"}', User)
+    document.value.first_name = "Ben"
+    save(document)
+    assert store.to == '{"firstName":"Ben","born":"2000-01-01T00:00:00.000Z"}'
