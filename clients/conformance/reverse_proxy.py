@@ -160,6 +160,9 @@ class Nginx(ReverseProxy):
         if tls:
             documented = documented.replace(" http2;", " ssl http2;").replace("grpc://", "grpcs://")
             settings += f"ssl_certificate {tls}.crt; ssl_certificate_key {tls}.key;"
+        # nginx refuses a directive that is given twice.
+        if "client_max_body_size" in settings:
+            documented = re.sub(r"client_max_body_size \w+;", "", documented)
         kinds = ("client_body", "proxy", "fastcgi", "scgi", "uwsgi")
         # Started by root, nginx looks up the group `nobody`, which Debian lacks.
         return f"""
