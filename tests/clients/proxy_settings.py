@@ -13,6 +13,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import itertools
+import json
 import re
 import shlex
 import signal
@@ -30,7 +31,15 @@ from adapter_process import Adapter, Json, Mismatch, await_condition  # noqa: E4
 from cluster import Cluster, exit_on_sigterm  # noqa: E402
 from reverse_proxy import HaProxy, Nginx, ReverseProxy  # noqa: E402
 
-USER_AGENTS = {"python": "grpc-python", "typescript": "connect-es", "go": "grpc-go", "rust": "tonic"}
+USER_AGENTS = {
+    "python": "grpc-python-asyncio",
+    "grpclib": "grpc-python-grpclib",
+    "typescript": "connect-es",
+    "go": "grpc-go",
+    "rust": "tonic",
+}
+# The transport of Python's forked and gevent workers makes only unary calls.
+UNARY_CLIENTS = {"grpclib"}
 WRITERS = 6
 # The writers of a client put together at this interval, which bounds the load and keeps their calls concurrent.
 ROUND_S = 0.04
@@ -162,6 +171,22 @@ def put_batches(scene: Scene) -> None:
                 client.acknowledged.append(key)
 
 
+def save_large_documents(scene: Scene) -> None:
+    """A save has the document twice, which is more than nginx takes by default."""
+    bucket = "large-documents"
+    scene.clients[0].call("create_bucket", bucket=bucket, edits=True)
+    await_condition("the bucket", lambda: "error" not in scene.clients[0].call("get", bucket=bucket, key="k", r=3))
+    for client in scene.clients:
+        key = client.language
+        for reply in (
+            client.call("put", bucket=bucket, key=key, value=json.dumps({"text": "v" * 550_000})),
+            client.call("open", bucket=bucket, key=key, document="large"),
+            client.call("edit", document="large", set={"title": "saved"}, method="save"),
+        ):
+            if "error" in reply:
+                raise Mismatch(f"{client.language}: a large document was not saved: {reply}")
+
+
 def watch_across_a_timeout(scene: Scene) -> None:
     for client in scene.clients:
         if "error" in (reply := client.call("watch", watch=scene.proxy.name, prefix="watched")):
@@ -186,6 +211,7 @@ class Case:
 
 
 T = f"{PROXY_TIMEOUT_S}s"
+DEFAULT_BODY_SIZE = "client_max_body_size 1m;"
 CASES = [
     Case("idle timeouts", HaProxy, watch_across_a_timeout, f"timeout client {T}\ntimeout server {T}"),
     Case(
@@ -196,10 +222,11 @@ CASES = [
     ),
     Case("reload", HaProxy, reload, main_settings=f"hard-stop-after {T}"),
     Case("reload", Nginx, reload, main_settings=f"worker_shutdown_timeout {T};"),
-    Case("default body size", Nginx, write, value_bytes=10_000),
+    Case("default body size", Nginx, write, DEFAULT_BODY_SIZE, value_bytes=10_000),
     Case("body size of 100k", Nginx, write, "client_max_body_size 100k;", value_bytes=2_000),
     Case("body size of 8k", Nginx, write, "client_max_body_size 8k;", must_pipeline=False, value_bytes=500),
-    Case("batch over the default body size", Nginx, put_batches, must_pipeline=False),
+    Case("batch over the default body size", Nginx, put_batches, DEFAULT_BODY_SIZE, must_pipeline=False),
+    Case("large document", Nginx, save_large_documents, must_pipeline=False),
     # A client whose first stream meets a GOAWAY stays unary for a while.
     Case("short-lived connections", Nginx, write, "keepalive_requests 50; keepalive_time 1s;", must_pipeline=False),
     Case("refused stream", HaProxy, write, "http-request deny if { path_sub Pipeline }", must_pipeline=False),
@@ -234,7 +261,8 @@ def run_case(case: Case, cluster: Cluster, adapters: dict[str, Adapter], pipelin
         print(f"      {client.language}: {stored} puts stored, {failed} failed, {unary} unary", flush=True)
         if failed:
             problems.append(f"{client.language}: {failed} puts failed, such as {next(iter(client.failed.items()))}")
-        if pipelining and case.must_pipeline and not 0 < unary <= stored + failed - PIPELINED_PUTS_MIN:
+        must_pipeline = pipelining and case.must_pipeline and client.language not in UNARY_CLIENTS
+        if must_pipeline and not 0 < unary <= stored + failed - PIPELINED_PUTS_MIN:
             problems.append(f"{client.language}: the log does not show that it began to pipeline")
     return problems
 
