@@ -139,6 +139,14 @@ def call_error(code: StatusCode, message: str, details: bytes | None = None) -> 
     return AioRpcError(code, Metadata(), Metadata(("grpc-status-details-bin", details or b"")), message)
 
 
+def unsent_error(message: str) -> AioRpcError:
+    """The error of a call that is known to have reached no node."""
+    status = status_pb2.Status()
+    info = error_details_pb2.ErrorInfo(reason="UNREACHABLE", domain="rejoin", metadata={"outcome": "not-stored"})
+    status.details.add().Pack(info)
+    return call_error(StatusCode.UNAVAILABLE, message, status.SerializeToString())
+
+
 def is_answer(error: RejoinError) -> bool:
     """Whether a node of the client's cluster has named a cause, and not just been silent or late."""
     return error.reason not in ("", "UNREACHABLE", "DEADLINE", WRONG_CLUSTER)

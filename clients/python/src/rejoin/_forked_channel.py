@@ -1,7 +1,6 @@
 """A channel for the generated stubs that needs nothing of gRPC's core: it runs on grpclib, which is pure Python.
 
-Only for a forked process (`_fork`) or one with green threads (`_green`), because it takes more CPU, and drops the calls
-in flight when a node shuts down.
+Only for a forked process (`_fork`) or one with green threads (`_green`), because it takes more CPU.
 
 Invariant: a call fails with `AioRpcError`, as on gRPC's own channel, so the same retry rules apply.
 """
@@ -16,16 +15,20 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from grpc import StatusCode
-from grpclib.client import Channel, Stream
+from grpclib.client import Stream
 from grpclib.config import Configuration
 from grpclib.const import Cardinality, Status
 from grpclib.encoding.base import CodecBase, StatusDetailsCodecBase
 from grpclib.exceptions import GRPCError
+from grpclib.metadata import Deadline
 
-from rejoin._errors import call_error
+from rejoin._errors import call_error, unsent_error
+from rejoin._goaway import DrainingChannel
 
 # As in gRPC's core.
 _CONNECT_S_MAX = 20.0
+# A call moves to a new connection if its own is retired. A peer that retires so many in a row takes no calls.
+_CONNECTIONS_MAX = 8
 _CONFIGURATION = Configuration(
     _keepalive_time=10,
     _keepalive_timeout=5,
@@ -43,9 +46,10 @@ class ForkedChannel:
     """The part of `grpc.aio.Channel` that the stubs use."""
 
     def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
+        self._address = address
         self._connecting: asyncio.Task[bool] | None = None
         parts = urlsplit(f"//{address}")
-        self._channel = Channel(
+        self._channel = DrainingChannel(
             parts.hostname,
             parts.port or 443,
             ssl=tls,
@@ -55,8 +59,7 @@ class ForkedChannel:
         )
 
     def is_ready(self) -> bool:
-        # grpclib has no public way to ask without connecting.
-        return self._channel._connected
+        return self._channel.is_ready()
 
     async def connect(self) -> bool:
         """Whether a connection is established. The attempt goes on if the caller stops waiting."""
@@ -108,26 +111,43 @@ class ForkedChannel:
         metadata: Headers,
     ) -> AsyncGenerator[object, None]:
         messages = list(map(coders["request_serializer"], requests))
-        call = self._channel.request(path, Cardinality.STREAM_STREAM, bytes, bytes, timeout=timeout, metadata=metadata)
-        try:
-            async with call as stream:
-                await stream.send_request()
-                # A node stops reading a batch while its replies are not read.
-                sending = asyncio.create_task(_send_all(stream, messages))
-                try:
-                    while (message := await stream.recv_message()) is not None:
-                        yield coders["response_deserializer"](message)
-                finally:
-                    sending.cancel()
-                if not sending.done():
-                    await stream.end()
-        except GRPCError as error:
-            raise call_error(StatusCode[error.status.name], error.message or "", error.details) from error
-        except TimeoutError as error:
-            raise call_error(StatusCode.DEADLINE_EXCEEDED, "the node did not answer in time") from error
-        except Exception as error:
-            # grpclib passes on the errors of sockets, TLS and HTTP/2 as they are.
-            raise call_error(StatusCode.UNAVAILABLE, f"the connection broke: {error!r}") from error
+        deadline = None if timeout is None else Deadline.from_timeout(timeout)
+        task = asyncio.current_task()
+        assert task is not None
+        cancellations = task.cancelling()
+        for _ in range(_CONNECTIONS_MAX):
+            call = self._channel.request(
+                path, Cardinality.STREAM_STREAM, bytes, bytes, deadline=deadline, metadata=metadata
+            )
+            is_sent = False
+            try:
+                async with call as stream:
+                    await stream.send_request()
+                    is_sent = True
+                    # A node stops reading a batch while its replies are not read.
+                    sending = asyncio.create_task(_send_all(stream, messages))
+                    try:
+                        while (message := await stream.recv_message()) is not None:
+                            yield coders["response_deserializer"](message)
+                    finally:
+                        sending.cancel()
+                    if not sending.done():
+                        await stream.end()
+                return
+            except GRPCError as error:
+                raise call_error(StatusCode[error.status.name], error.message or "", error.details) from error
+            except Exception as error:
+                # grpclib ends a call by cancelling its task. Left on record, that would confuse `asyncio.timeout`.
+                if task.cancelling() > cancellations:
+                    task.uncancel()
+                if not is_sent:
+                    raise unsent_error(f"no connection to {self._address}: {error!r}") from error
+                if isinstance(error, TimeoutError):
+                    raise call_error(StatusCode.DEADLINE_EXCEEDED, "the node did not answer in time") from error
+                if not self._channel.is_unprocessed(call):
+                    # grpclib passes on the errors of sockets, TLS and HTTP/2 as they are.
+                    raise call_error(StatusCode.UNAVAILABLE, f"the connection broke: {error!r}") from error
+        raise unsent_error(f"{self._address} retired {_CONNECTIONS_MAX} connections before it took the call")
 
 
 class _Replies:
