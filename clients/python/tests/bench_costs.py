@@ -12,6 +12,7 @@ import statistics
 import time
 import urllib.request
 from collections.abc import Awaitable, Callable
+from datetime import datetime
 from typing import Any
 
 import pydantic
@@ -50,6 +51,17 @@ class RowsModel(pydantic.BaseModel):
     items: list[RowModel]
 
 
+class EventModel(pydantic.BaseModel):
+    id: int
+    count: int
+    at: datetime
+
+
+class EventsModel(pydantic.BaseModel):
+    title: str
+    items: list[EventModel]
+
+
 class Series(pydantic.BaseModel):
     title: str
     items: list[float]
@@ -64,10 +76,12 @@ DOCUMENTS: dict[str, tuple[list[Any], Any]] = {
     "text": ([f"{n} " + "A line of text, with a café. " * 16 for n in range(400)], None),
     "small objects": (rows(3700, 0), None),
     "floats": (FLOATS, None),
+    "integers": ([n * 7919 % 1000 for n in range(51_000)], None),
     "prices": ([{"sku": f"s{n}", "price": n / 100} for n in range(7000)], None),
     "64-bit ids": (rows(2900, 2**62), None),
     "dataclasses": (rows(3700, 0), Rows),
     "pydantic": (rows(3700, 0), RowsModel),
+    "pydantic, times": ([{"id": n, "count": 0, "at": "2026-01-01T09:00:00.000Z"} for n in range(3700)], EventsModel),
     "pydantic, floats": (FLOATS, Series),
 }
 
@@ -96,16 +110,20 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
     def write(value: Any) -> Any:
         if model is Rows:
             return {"title": value.title, "items": [vars(row) for row in value.items]}
-        return value.model_dump() if model else value
+        return value.model_dump(mode="json") if model else value
 
     def edit(value: Any) -> None:
         fields = vars(value) if model else value
         fields["title"] += "!"
         middle = len(items) // 2
-        if isinstance(item := fields["items"][middle], str | float):
+        if isinstance(item := fields["items"][middle], str | float | int):
             fields["items"][middle] += item
         else:
             (vars(item) if model else item)["count"] = len(fields["title"])
+
+    for key in (name, f"{name}, plain"):
+        created = await bucket.apply(key, {"to": {"title": "", "items": items}})
+    value, context = read(created.view), created.context
 
     async def get() -> None:
         read((await bucket.get(name)).value)
@@ -116,16 +134,12 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
 
     async def apply() -> None:
         nonlocal value, context
-        old = write(value)
-        start = json.dumps(old)
+        start = json.dumps(write(value))
         edit(value)
         operation = f'{{"from":{start},"to":{json.dumps(write(value))}}}'
         applied = await bucket.apply(f"{name}, plain", operation, context=context)
         value, context = read(applied.view), applied.context
 
-    for key in (name, f"{name}, plain"):
-        created = await bucket.apply(key, {"to": {"title": "", "items": items}})
-    value, context = read(created.view), created.context
     document = await bucket.open(name, model)
     await compare(f"{name}, {len(created.view or b'') // 1000} kB, open", lambda: bucket.open(name, model), get)
     await compare(f"{name}, save", save, apply)

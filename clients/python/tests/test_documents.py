@@ -316,6 +316,14 @@ def test_an_object_at_two_places_does_not_spread_another_writers_edit() -> None:
     assert store.to == merged
 
 
+def test_a_change_that_equality_overlooks_is_shown() -> None:
+    document, store = opened('{"items":[{"id":1,"at":"2026-01-01T09:00:00+01:00"}]}', Plain)
+    kept = document.value.items[0]
+    store.stored = '{"items":[{"id":1,"at":"2026-01-01T08:00:00Z"}]}'
+    asyncio.run(document.reload())
+    assert kept.at.hour == 8
+
+
 def test_frozen_parts_are_replaced() -> None:
     point = make_dataclass("Point", [("x", int)], frozen=True)
     document, store = opened('{"at":{"x":1}}', make_dataclass("Shape", [("at", point)]))

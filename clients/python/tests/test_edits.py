@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+import threading
+from dataclasses import dataclass
 from uuid import uuid4
 
 import pytest
@@ -53,3 +55,29 @@ def test_a_session_keeps_a_bounded_size_of_documents() -> None:
     for key in (b"a", b"b", b"b", b"c"):
         contexts.put("lists", key, b"seen", [bytes(BASES_BYTES_MAX // 2)])
     assert [bool(contexts.base("lists", key)) for key in (b"a", b"b", b"c")] == [False, True, True]
+
+
+def test_the_blocking_client_runs_the_programs_code_in_the_calling_thread() -> None:
+    threads = set()
+
+    @dataclass
+    class Note:
+        text: str = ""
+
+        def __post_init__(self) -> None:
+            threads.add(threading.current_thread())
+
+    def refuse(_: bytes | None) -> str:
+        threads.add(threading.current_thread())
+        raise KeyError("mine")
+
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        bucket = client.bucket(uuid4().hex)
+        client.create_bucket(bucket.name, edits=True)
+        document = bucket.open("k", Note)
+        document.value.text = "saved"
+        document.save()
+        with pytest.raises(KeyError, match="mine"):
+            bucket.update("k", refuse)
+        assert bucket.open("k", Note).value == Note("saved")
+    assert threads == {threading.current_thread()}

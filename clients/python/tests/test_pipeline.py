@@ -5,6 +5,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator
 from typing import Any, cast
+from unittest import mock
 
 import pytest
 from grpc import StatusCode
@@ -70,6 +71,29 @@ class BodyLimit:
         if self._body_bytes > self._limit_bytes:
             raise call_error(StatusCode.INTERNAL, "the stream was reset")
         return None
+
+
+def test_a_batch_shares_messages_and_leaves_out_what_never_starts() -> None:
+    async def run() -> None:
+        node = ScriptedNode()
+        requests = [kv_pb2.PutRequest(value=bytes(size)) for size in (2000, 1, 1, 1, 1, 1, 1)]
+
+        async def collect() -> dict[int, object]:
+            return {
+                index: outcome async for index, outcome in node.stream.call_all(PUT, requests, time.monotonic() + 60)
+            }
+
+        outcomes = asyncio.create_task(collect())
+        assert [call.id for call in (await node.received.get()).calls] == [1, 2, 3]
+        node.replies.put_nowait(PipelineCallsResponse(replies=[PipelineReply(id=3), PipelineReply(id=1)]))
+        assert [call.id for call in (await node.received.get()).calls] == [4, 5]
+        node.replies.put_nowait(PipelineCallsResponse(closing=PipelineClosing(last_id=4)))
+        node.replies.put_nowait(None)
+        kinds = {index: type(outcome) for index, outcome in (await outcomes).items()}
+        assert kinds == {1: kv_pb2.PutResponse, 2: AioRpcError, 3: kv_pb2.PutResponse, 4: AioRpcError}
+
+    with mock.patch("rejoin._pipeline.AGE_S_MAX", 3600):
+        asyncio.run(run())
 
 
 def test_only_calls_that_never_start_are_handed_back() -> None:

@@ -6,9 +6,10 @@ Invariant: an item is sent again only if its own error or its token allows. An u
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from google.protobuf.message import Message
 from grpc import StatusCode
@@ -17,6 +18,7 @@ from grpc.aio import AioRpcError
 from rejoin._cluster import Cluster
 from rejoin._errors import Effect, Failure, RejoinError, UnknownOutcomeError, casts_doubt, may_try_another_node
 from rejoin._node import Node
+from rejoin._pipeline import Method
 from rejoin._waiting_time import Kind
 from rejoin._write import CANCELLED, Write, WriteMessage
 
@@ -29,6 +31,40 @@ Request = TypeVar("Request", bound=Message)
 Reply = TypeVar("Reply")
 Stream = Callable[[Node, Sequence[Request], float], AsyncGenerator[tuple[int, Reply | Failure], None]]
 """Sends requests to a node with a timeout, and yields each reply with the index of its request."""
+
+
+def stream(method: Method[Any], answer: Callable[[Request, Any], Reply]) -> Stream[Request, Reply]:
+    """Sends the items as pipelined calls, and any that the pipeline does not take with the method's batch form."""
+
+    async def send(
+        node: Node, part: Sequence[Request], timeout: float
+    ) -> AsyncGenerator[tuple[int, Reply | Failure], None]:
+        deadline = time.monotonic() + timeout
+        unsent = dict(enumerate(part))
+        if pipeline := node.pipeline:
+            async with contextlib.aclosing(pipeline.call_all(method, part, deadline)) as outcomes:
+                async for index, outcome in outcomes:
+                    request = unsent.pop(index)
+                    is_error = isinstance(outcome, AioRpcError)
+                    yield index, Failure.of_call(outcome) if is_error else answer(request, outcome)
+        if not unsent:
+            return
+        if (timeout := deadline - time.monotonic()) <= 0:
+            for index in unsent:
+                yield index, Failure(StatusCode.DEADLINE_EXCEEDED, "the time was up", "DEADLINE", "not-stored")
+            return
+        indexes = list(unsent)
+        call = getattr(node.kv, f"Batch{method.name}")(iter(unsent.values()), timeout=timeout, metadata=node.metadata)
+        try:
+            async for reply in call:
+                index = indexes[reply.index]
+                is_error = not reply.HasField("response")
+                yield index, Failure.of_item(reply.error) if is_error else answer(part[index], reply.response)
+        except GeneratorExit:
+            call.cancel()
+            raise
+
+    return send
 
 
 async def read(

@@ -12,11 +12,10 @@ import logging
 import os
 import random
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar, Unpack, cast, overload
 
-from google.protobuf.message import Message
 from grpc.aio import AioRpcError
 
 from rejoin import _batch, _changes, _pipeline
@@ -79,7 +78,6 @@ SCAN_PAGE_SIZE = 100
 BATCH_SAVES_MAX = 32
 
 _T = TypeVar("_T")
-_Request = TypeVar("_Request", bound=Message)
 
 
 class Bucket:
@@ -514,7 +512,9 @@ class Bucket:
             )
             for key in keys
         ]
-        return await _batch.read(self._cluster, _stream("BatchGet", answer), (self.name, "BatchGet"), requests, timeout)
+        return await _batch.read(
+            self._cluster, _batch.stream(_pipeline.GET, answer), (self.name, "BatchGet"), requests, timeout
+        )
 
     async def batch_put(self, items: Iterable[Item], **options: Unpack[WriteOptions]) -> list[Written | RejoinError]:
         """Many independent puts over one stream: a result or an error for each item, in order.
@@ -534,7 +534,7 @@ class Bucket:
             return [self._typed_refusal() for _ in requests]
         if self._is_session and (await self._descriptions.get(self.name, self._deadline(timeout))).merges_edits:
             return await self._save_each(requests, timeout)
-        return await self._write_batch("BatchPut", requests, answer, timeout)
+        return await self._write_batch(_pipeline.PUT, requests, answer, timeout)
 
     async def _save_each(self, requests: list[kv_pb2.PutRequest], timeout: float | None) -> list[Written | RejoinError]:
         async def save(request: kv_pb2.PutRequest) -> Written | RejoinError:
@@ -559,7 +559,7 @@ class Bucket:
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
         requests = [self._apply_request(item.key, item.operation, shared | item_fields(item)) for item in operations]
-        results = await self._write_batch("BatchApply", requests, self._on_applied, timeout)
+        results = await self._write_batch(_pipeline.APPLY, requests, self._on_applied, timeout)
         for index, result in enumerate(results):
             if isinstance(result, UnknownOutcomeError):
                 # Several items may share the error of their stream.
@@ -569,7 +569,7 @@ class Bucket:
 
     async def _write_batch(
         self,
-        method: str,
+        method: Method[Any],
         requests: Sequence[WriteMessage],
         answer: Callable[[WriteMessage, Any], _T | RejoinError],
         timeout: float | None,
@@ -577,7 +577,8 @@ class Bucket:
         issue: Callable[[AnyWrite, Node], bytes] = _no_token
         if requests and self._cluster.tokens.are_supported:
             issue = self._issuer(await self._descriptions.get(self.name, self._deadline(timeout)))
-        return await _batch.write(self._cluster, _stream(method, answer), (self.name, method), requests, issue, timeout)
+        kind = self.name, f"Batch{method.name}"
+        return await _batch.write(self._cluster, _batch.stream(method, answer), kind, requests, issue, timeout)
 
     async def watch(self, prefix: str | bytes = b"") -> Watch:
         """The changes of the keys with this prefix at all nodes, from now on."""
@@ -657,24 +658,6 @@ class Bucket:
         self._cluster.on_ring_hash(reply.ring_hash)
         is_kept = self._is_session and self._descriptions.may_merge_edits(self.name)
         self._contexts.put(self.name, key, reply.context, list(documents) if is_kept and documents else None)
-
-
-def _stream(method: str, answer: Callable[[_Request, Any], _T]) -> _batch.Stream[_Request, _T]:
-    async def stream(
-        node: Node, part: Sequence[_Request], timeout: float
-    ) -> AsyncGenerator[tuple[int, _T | Failure], None]:
-        call = getattr(node.kv, method)(iter(part), timeout=timeout, metadata=node.metadata)
-        try:
-            async for reply in call:
-                if reply.HasField("response"):
-                    yield reply.index, answer(part[reply.index], reply.response)
-                else:
-                    yield reply.index, Failure.of_item(reply.error)
-        except GeneratorExit:
-            call.cancel()
-            raise
-
-    return stream
 
 
 def _no_token(request: AnyWrite, node: Node) -> bytes:

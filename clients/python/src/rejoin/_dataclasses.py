@@ -11,6 +11,7 @@ import contextlib
 import dataclasses
 import enum
 import functools
+import operator
 import types
 import typing
 from collections import abc
@@ -77,7 +78,7 @@ def write(value: Any) -> Json:
     if (names := _field_names(type(value))) is not None:  # type: ignore[arg-type]
         return {name: item if type(item := getattr(value, name)) in _SCALARS else write(item) for name in names}
     if isinstance(value, list | tuple):
-        return list(value) if _SCALARS.issuperset(map(type, value)) else list(map(write, value))
+        return _write_items(value)
     if isinstance(value, abc.Mapping):
         return {name: write(item) for name, item in value.items()}
     if isinstance(value, set | frozenset):
@@ -89,6 +90,20 @@ def write(value: Any) -> Json:
     if isinstance(value, UUID | Decimal):
         return str(value)
     raise TypeError(f"a document cannot hold a {type(value).__name__}")
+
+
+def _write_items(items: abc.Sequence[Any]) -> Json:
+    kinds = set(map(type, items))
+    if kinds <= _SCALARS:
+        return list(items)
+    if len(kinds) > 1 or not (names := _field_names(*kinds)):
+        return list(map(write, items))
+    # Records of one class go field by field, which leaves most loops to native code.
+    rows: list[Json] = [{} for _ in items]
+    for name in names:
+        for row, item in zip(rows, _write_items(list(map(operator.attrgetter(name), items))), strict=True):
+            row[name] = item
+    return rows
 
 
 @functools.lru_cache(_TYPES_MAX)
@@ -111,7 +126,9 @@ def _record_reader(kind: type, outer: dict[type, Reader]) -> Reader:
         given = {}
         for name, item in _expect(tree, dict).items():
             try:
-                if name in readers:
+                if type(item) is scalars.get(name):
+                    given[name] = item
+                elif name in readers:
                     given[name] = readers[name](item)
             except ValueError as error:
                 raise ValueError(f"{kind.__name__}.{name}: {error}") from None
@@ -123,6 +140,7 @@ def _record_reader(kind: type, outer: dict[type, Reader]) -> Reader:
     outer[kind] = read
     hints = typing.get_type_hints(kind)
     readers |= {name: reader(hints[name], outer) for name in _field_names(kind) or ()}
+    scalars = {name: hints[name] for name in readers if hints[name] in (str, int, float, bool)}
     return read
 
 

@@ -256,7 +256,8 @@ class Document(Generic[T]):
         seen = encode(value)
         if self._value is not _UNSET:
             value = Refresh().value(self._value, value, self._layout)
-            if encode(value) != seen:
+            expected, seen = seen, encode(value)
+            if seen != expected:
                 value = Refresh(separates=True).value(value, decode(document), self._layout)
                 seen = encode(value)
         self._value, self._draft = value, Draft.new(self._codec, document, seen)

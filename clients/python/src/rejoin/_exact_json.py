@@ -62,11 +62,13 @@ def fingerprint(value: object) -> bytes | None:
 
 def differing(left: Sequence[object], right: Sequence[object]) -> list[int]:
     """The indexes, up to the shorter length, at which the two may differ. At all others they are the same JSON."""
-    is_equal = list(map(operator.eq, left, right))
-    first, second = (fingerprint(list(itertools.compress(side, is_equal))) for side in (left, right))
-    if first is None or first != second:
-        is_equal = list(map(_is_same, left, right))
-    return list(itertools.compress(itertools.count(), map(operator.not_, is_equal)))
+    changed = unequal(left, right)
+    rests = [list(side[: min(len(left), len(right))]) for side in (left, right)]
+    for index in changed:
+        rests[0][index] = rests[1][index] = None
+    if _is_same(*rests):
+        return changed
+    return [index for index, pair in enumerate(zip(left, right, strict=False)) if not _is_same(*pair)]
 
 
 def unequal(left: Sequence[object], right: Sequence[object]) -> list[int]:
@@ -75,7 +77,7 @@ def unequal(left: Sequence[object], right: Sequence[object]) -> list[int]:
 
 
 def _is_same(left: object, right: object) -> bool:
-    return left == right and (mark := fingerprint(left)) is not None and mark == fingerprint(right)
+    return (mark := fingerprint(left)) is not None and mark == fingerprint(right)
 
 
 def _exact_int(literal: str) -> int | bytes:

@@ -20,7 +20,7 @@ from rejoin._errors import RefusedError, RejoinError, UnavailableError, casts_do
 from rejoin._link import REQUESTS_MAX, Link
 from rejoin._liveness import SIGN_OF_LIFE_S, Liveness
 from rejoin._origin import ORIGIN_HEADER, Origin
-from rejoin._pipeline import Method, Reply
+from rejoin._pipeline import Method, Pipeline, Reply
 from rejoin._probe import probe
 from rejoin._waiting_time import WaitingTime
 from rejoin._waits import Waits
@@ -89,6 +89,11 @@ class Node:
         # The node then holds back a large reply.
         return (*headers, (COPIES_HEADER, str(copies))) if (copies := earlier_in_flight.get()) else headers
 
+    @property
+    def pipeline(self) -> Pipeline | None:
+        """If the attempt that starts now may use it."""
+        return self.link.pipeline if earlier_in_flight.get() is None else None
+
     def metadata_for(self, origin: str) -> Headers:
         return (*self._authorization, (ORIGIN_HEADER, origin)) if origin else self._authorization
 
@@ -152,7 +157,7 @@ class Node:
 
     async def call(self, method: Method[Reply], request: Message, timeout: float) -> Reply:
         """Makes one call that holds a slot: over the shared stream if that takes it, or else as a unary call."""
-        connection, pipeline = self.link.connection, self.link.pipeline if earlier_in_flight.get() is None else None
+        connection, pipeline = self.link.connection, self.pipeline
         self._calls_in_progress += 1
         try:
             if pipeline and (stream := pipeline.stream(may_open=self._calls_in_progress > 1)):

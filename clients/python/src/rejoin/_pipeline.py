@@ -1,16 +1,18 @@
 """Lets the concurrent calls to one node share a stream. `pipeline.proto` has the rules.
 
-Invariant: no call waits for a stream, and a call is handed back for a unary attempt only if it can never start.
+Invariant: only a batch waits for a stream, and a call is handed back for a unary attempt only if it can never start.
 """
 
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
+import functools
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -33,7 +35,12 @@ TIMEOUT_HANDSHAKES_MIN = 10
 AGE_S_MAX = 2.0
 # gRPC completes a cancellation on its own thread, and logs an error if the event loop has closed by then.
 CANCEL_S = 0.02
+# A batch with fewer items would not earn back the opening of a stream.
+BATCH_ITEMS_MIN = 16
 
+Outcome = bytes | AioRpcError | None
+"""An encoded reply or an error. None: the call never starts."""
+T = TypeVar("T")
 Reply = TypeVar("Reply", bound=Message)
 
 
@@ -70,15 +77,53 @@ class Pipeline:
             return self._stream
         if may_open and not self._is_opening and time.monotonic() >= self._paused_until:
             self._is_opening = True
-            task = asyncio.create_task(self._run())
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            self._spawn(self._run())
         return None
+
+    async def call_all(
+        self, method: Method[Reply], requests: Sequence[Message], deadline: float
+    ) -> AsyncGenerator[tuple[int, Reply | AioRpcError], None]:
+        """Carries a part of a batch over a stream of its own. The requests that it does not yield never start.
+
+        gRPC takes far more CPU for a message than this client for an item, and here many items share one.
+        """
+        if len(requests) < BATCH_ITEMS_MIN:
+            return
+        # Only once a shared stream has shown that the way to the node carries streams.
+        if self._stream is None or time.monotonic() < self._paused_until:
+            self.stream(may_open=True)
+            return
+        opened: asyncio.Future[Stream | None] = asyncio.get_running_loop().create_future()
+        self._spawn(self._run_own(opened)).add_done_callback(lambda _: opened.cancel())
+        try:
+            stream = await asyncio.wait_for(opened, deadline - time.monotonic())
+        except TimeoutError:
+            return
+        if stream:
+            async with contextlib.aclosing(stream.call_all(method, requests, deadline)) as outcomes:
+                async for outcome in outcomes:
+                    yield outcome
 
     async def close(self) -> None:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _run_own(self, opened: asyncio.Future[Stream | None]) -> None:
+        # The part would be one request body in any case, so it needs no trial.
+        async with self._opened() as rpc:
+            stream = await _handshake(rpc, None)
+            if opened.cancelled():
+                return
+            opened.set_result(stream)
+            if stream is None or not await stream.run():
+                self._pause()
 
     async def _run(self) -> None:
         allowance = self._allowance
@@ -111,15 +156,14 @@ class Pipeline:
 @dataclass(slots=True)
 class _Call:
     size_bytes: int
-    # None: the call never starts.
-    outcome: asyncio.Future[bytes | AioRpcError | None]
+    on_outcome: Callable[[Outcome], None]
     response: bytearray = field(default_factory=bytearray)
 
 
 class Stream:
     """One stream, from its `ready` to its end."""
 
-    def __init__(self, rpc: Rpc, limits: PipelineReady, handshake_s: float, allowance: Allowance) -> None:
+    def __init__(self, rpc: Rpc, limits: PipelineReady, handshake_s: float, allowance: Allowance | None) -> None:
         self.takes_calls = True
         self._rpc = rpc
         self._limits = limits
@@ -131,35 +175,97 @@ class Stream:
         self._calls: dict[int, _Call] = {}
         self._unsent: dict[int, pipeline_pb2.PipelineCall] = {}
         self._cancelled: list[int] = []
+        # What the callers await.
+        self._waiting: set[asyncio.Future[Any]] = set()
         self._has_output = asyncio.Event()
         self._is_drained = asyncio.Event()
 
     async def call(self, method: Method[Reply], request: Message, timeout: float) -> Reply | None:
         """The reply, or None if the call never starts. Fails as the unary call would."""
-        encoded = request.SerializeToString()
-        size_bytes = len(encoded) + CALL_OVERHEAD_BYTES
-        now = time.monotonic()
-        # The timer is late if the event loop has been blocked.
-        if now >= self._ready_at + AGE_S_MAX:
-            self._drain()
-        if timeout < self._timeout_s_min or not self._reserve(size_bytes):
+        answered: asyncio.Future[Outcome] = self._loop.create_future()
+
+        def on_outcome(outcome: Outcome) -> None:
+            if not answered.done():
+                answered.set_result(outcome)
+
+        if not (number := self._start(method, request, time.monotonic() + timeout, on_outcome)):
             return None
-        number = self._last_id = self._last_id + 1
-        call = self._calls[number] = _Call(size_bytes, self._loop.create_future())
-        deadline_ms = int(min(1000 * (now + timeout - self._ready_at), 2**63))
-        self._unsent[number] = pipeline_pb2.PipelineCall(
-            id=number, method=method.number, request=encoded, deadline_ms=max(1, deadline_ms)
-        )
-        self._has_output.set()
         timer = self._loop.call_later(timeout, self._abandon, number, StatusCode.DEADLINE_EXCEEDED, "no answer in time")
         try:
-            outcome = await call.outcome
+            outcome = await self._await(answered)
         finally:
             timer.cancel()
             self._abandon(number, StatusCode.CANCELLED, "the call was cancelled")
         if isinstance(outcome, AioRpcError):
             raise outcome
         return None if outcome is None else method.reply.FromString(outcome)
+
+    async def call_all(
+        self, method: Method[Reply], requests: Sequence[Message], deadline: float
+    ) -> AsyncGenerator[tuple[int, Reply | AioRpcError], None]:
+        """Yields the outcome of each request that it starts, with its index. The stream must have no other caller."""
+        outcomes: list[tuple[int, Outcome]] = []
+        progress: asyncio.Future[None] = self._loop.create_future()
+
+        def on_outcome(index: int, outcome: Outcome) -> None:
+            outcomes.append((index, outcome))
+            if not progress.done():
+                progress.set_result(None)
+
+        timer = self._loop.call_later(deadline - time.monotonic(), self._end, StatusCode.DEADLINE_EXCEEDED)
+        unsent = collections.deque(enumerate(requests))
+        try:
+            while outcomes or self._calls or (unsent and self.takes_calls):
+                # A message costs more than a call, so the next calls go together.
+                has_room = len(self._calls) <= self._limits.calls_max // 2
+                while has_room and unsent:
+                    index, request = unsent[0]
+                    has_room = bool(self._start(method, request, deadline, functools.partial(on_outcome, index)))
+                    if has_room or not self._calls:
+                        unsent.popleft()
+                if self._calls and not outcomes:
+                    progress = self._loop.create_future()
+                    await self._await(progress)
+                ready, outcomes = outcomes, []
+                for index, outcome in ready:
+                    if outcome is not None:
+                        yield index, method.reply.FromString(outcome) if isinstance(outcome, bytes) else outcome
+        finally:
+            timer.cancel()
+            self._end(StatusCode.CANCELLED)
+
+    def _start(
+        self, method: Method[Reply], request: Message, deadline: float, on_outcome: Callable[[Outcome], None]
+    ) -> int:
+        """The id of the new call, or 0 if the stream does not take it."""
+        encoded = request.SerializeToString()
+        size_bytes = len(encoded) + CALL_OVERHEAD_BYTES
+        now = time.monotonic()
+        # The timer is late if the event loop has been blocked.
+        if now >= self._ready_at + AGE_S_MAX:
+            self._drain()
+        if deadline - now < self._timeout_s_min or not self._reserve(size_bytes):
+            return 0
+        number = self._last_id = self._last_id + 1
+        self._calls[number] = _Call(size_bytes, on_outcome)
+        deadline_ms = int(min(1000 * (deadline - self._ready_at), 2**63))
+        self._unsent[number] = pipeline_pb2.PipelineCall(
+            id=number, method=method.number, request=encoded, deadline_ms=max(1, deadline_ms)
+        )
+        self._has_output.set()
+        return number
+
+    async def _await(self, waiting: asyncio.Future[T]) -> T:
+        self._waiting.add(waiting)
+        try:
+            return await waiting
+        finally:
+            self._waiting.discard(waiting)
+
+    def _end(self, code: StatusCode) -> None:
+        self._drain()
+        for number in list(self._calls):
+            self._abandon(number, code, "no answer in time")
 
     async def run(self) -> bool:
         """Carries calls until the stream ends or is drained. Returns whether no call was lost."""
@@ -169,8 +275,8 @@ class Stream:
         try:
             await asyncio.wait(endings, return_when=asyncio.FIRST_COMPLETED)
         except asyncio.CancelledError:
-            for call in self._calls.values():
-                call.outcome.cancel()
+            for waiting in self._waiting:
+                waiting.cancel()
             raise
         finally:
             self.takes_calls = False
@@ -188,8 +294,10 @@ class Stream:
         room_bytes = min(limits.call_bytes_max, limits.window_bytes_max - self._window_bytes)
         if not self.takes_calls or len(self._calls) >= limits.calls_max or size_bytes > room_bytes:
             return False
-        if self._stream_bytes + size_bytes > min(limits.stream_bytes_max, self._allowance.proven_bytes):
-            self._allowance.on_used_up(limits.stream_bytes_max)
+        proven_bytes = self._allowance.proven_bytes if self._allowance else limits.stream_bytes_max
+        if self._stream_bytes + size_bytes > min(limits.stream_bytes_max, proven_bytes):
+            if self._allowance:
+                self._allowance.on_used_up(limits.stream_bytes_max)
             self._drain()
             return False
         self._window_bytes += size_bytes
@@ -240,12 +348,11 @@ class Stream:
             self._has_output.set()
             self._finish(number, call_error(code, message))
 
-    def _finish(self, number: int, outcome: bytes | AioRpcError | None) -> None:
+    def _finish(self, number: int, outcome: Outcome) -> None:
         call = self._calls.pop(number)
         self._unsent.pop(number, None)
         self._window_bytes -= call.size_bytes
-        if not call.outcome.done():
-            call.outcome.set_result(outcome)
+        call.on_outcome(outcome)
         if not self.takes_calls:
             self._drain()
 
@@ -256,7 +363,7 @@ class Stream:
             self._is_drained.set()
 
 
-async def _handshake(rpc: Rpc, allowance: Allowance) -> Stream | None:
+async def _handshake(rpc: Rpc, allowance: Allowance | None) -> Stream | None:
     start = time.monotonic()
     with contextlib.suppress(*RPC_ERRORS):
         async with asyncio.timeout(READY_TIMEOUT_S):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import itertools
 from collections.abc import Hashable
 from typing import Any
 
@@ -23,8 +24,8 @@ _TYPES_MAX = 1024
 class Refresh:
     """One pass over a value.
 
-    It skips the parts that are equal, and so goes wrong if one object is at two places that now differ. With
-    `separates`, it visits everything, and leaves such an object only at the first of its places.
+    It skips the parts that are equal, so check its result: `==` may overlook a change, and one object may be at two
+    places that now differ. With `separates`, it visits everything, and leaves an object only at its first place.
     """
 
     def __init__(self, *, separates: bool = False) -> None:
@@ -60,16 +61,13 @@ class Refresh:
         old.update(zip(names, items, strict=True))
 
     def _list(self, old: list[Any], new: list[Any], layout: Layout) -> None:
-        if not self._separates and _is_json(old):
-            pairing = Pairing(old, new)
-            olds, news = pairing.old_left, pairing.new_left
-        else:
+        contents = _contents(old)
+        pairing = Pairing(contents, _contents(new), differing if contents is old else unequal)
+        olds, news = pairing.old_left, pairing.new_left
+        sources: dict[int, int] = {}
+        if self._separates:
+            sources = dict(zip(_others(news, len(new)), _others(olds, len(old)), strict=True))
             olds, news = list(range(len(old))), list(range(len(new)))
-            pairing = Pairing(list(map(_content, old)), list(map(_content, new)), unequal)
-        unpaired_olds, unpaired_news = set(pairing.old_left), set(pairing.new_left)
-        sources = dict(
-            zip((i for i in news if i not in unpaired_news), (i for i in olds if i not in unpaired_olds), strict=True)
-        )
         if layout.id_field is not None:
             name = _attribute(new[0], layout.id_field) if new else None
             pairing.match(lambda item: _key(item[name]) if isinstance(item, dict) and name in item else None)
@@ -126,11 +124,23 @@ def _is_json(items: list[Any]) -> bool:
     return not items or type(items[0]) in _SCALARS or isinstance(items[0], dict | list)
 
 
+def _contents(items: list[Any]) -> list[Any]:
+    """Has the attributes of each record in its place, which native code can compare."""
+    records = list(map(_record, set(map(type, items))))
+    if not any(records):
+        return items
+    if all(records) and all(map(hasattr, items, itertools.repeat("__dict__"))):
+        return list(map(vars, items))
+    return list(map(_content, items))
+
+
 def _content(item: Any) -> Any:
-    """A record as a dict of its attributes."""
-    if (record := _record(type(item))) is None:  # type: ignore[arg-type]
-        return item
-    return getattr(item, "__dict__", None) or {name: getattr(item, name, None) for name in record.names}
+    record = _record(type(item))  # type: ignore[arg-type]
+    return {name: getattr(item, name, None) for name in record.names} if record else item
+
+
+def _others(indexes: list[int], length: int) -> list[int]:
+    return sorted(set(range(length)).difference(indexes))
 
 
 def _attribute(item: Any, stored_name: str) -> str:
