@@ -39,7 +39,7 @@ class Address(pydantic.BaseModel):
 class Item(pydantic.BaseModel):
     id: int
     name: str
-    at: datetime | None = None
+    at: datetime | None = pydantic.Field(default=None, exclude_if=lambda at: at is None)
 
 
 class Line(pydantic.BaseModel):

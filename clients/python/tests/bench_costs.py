@@ -1,6 +1,7 @@
 """Prints the client's CPU time for documents and batches, as multiples of plain requests. `check --bench` runs it.
 
 A document is compared with a get or an apply that uses `json`; a typed one also makes the type's own conversions.
+Each save meets another writer's edit, which it must merge into its value.
 """
 
 import asyncio
@@ -21,8 +22,10 @@ import rejoin
 from rejoin import aio
 
 NODES = os.environ["REJOIN_NODES"]
-ROUNDS = 9
+ROUNDS = 7
 BATCH_ITEMS = 1024
+
+Work = Callable[[], Awaitable[object]]
 
 
 @dataclasses.dataclass
@@ -86,16 +89,18 @@ DOCUMENTS: dict[str, tuple[list[Any], Any]] = {
 }
 
 
-async def cpu_ms(work: Callable[[], Awaitable[object]]) -> float:
+async def cpu_ms(work: Work) -> float:
     start = time.process_time()
     await work()
     return 1000 * (time.process_time() - start)
 
 
-async def compare(
-    label: str, measured: Callable[[], Awaitable[object]], plain: Callable[[], Awaitable[object]]
-) -> None:
-    rounds = [(await cpu_ms(measured), await cpu_ms(plain)) for _ in range(ROUNDS)]
+async def compare(label: str, measured: Work, plain: Work, before: Work | None = None) -> None:
+    rounds = []
+    for _ in range(ROUNDS):
+        if before:
+            await before()
+        rounds.append((await cpu_ms(measured), await cpu_ms(plain)))
     ours, theirs = map(statistics.median, zip(*rounds, strict=True))
     print(f"{label}: {ours / theirs:.1f} times ({ours:.1f} ms against {theirs:.1f})", flush=True)
 
@@ -113,13 +118,12 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
         return value.model_dump(mode="json") if model else value
 
     def edit(value: Any) -> None:
-        fields = vars(value) if model else value
-        fields["title"] += "!"
-        middle = len(items) // 2
-        if isinstance(item := fields["items"][middle], str | float | int):
-            fields["items"][middle] += item
+        fields = value if isinstance(value, dict) else vars(value)
+        index = len(items) // 2
+        if isinstance(item := fields["items"][index], str | float | int):
+            fields["items"][index] += item
         else:
-            (vars(item) if model else item)["count"] = len(fields["title"])
+            (item if isinstance(item, dict) else vars(item))["count"] = random.randrange(1000)
 
     for key in (name, f"{name}, plain"):
         created = await bucket.apply(key, {"to": {"title": "", "items": items}})
@@ -127,6 +131,12 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
 
     async def get() -> None:
         read((await bucket.get(name)).value)
+
+    async def interfere() -> None:
+        for key in (name, f"{name}, plain"):
+            other = await bucket.open(key)
+            other.value["title"] = os.urandom(4).hex()
+            await other.save()
 
     async def save() -> None:
         edit(document.value)
@@ -142,7 +152,7 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
 
     document = await bucket.open(name, model)
     await compare(f"{name}, {len(created.view or b'') // 1000} kB, open", lambda: bucket.open(name, model), get)
-    await compare(f"{name}, save", save, apply)
+    await compare(f"{name}, save", save, apply, before=interfere)
 
 
 async def measure_batches(bucket: aio.Bucket) -> None:

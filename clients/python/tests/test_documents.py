@@ -212,6 +212,15 @@ def test_a_typed_value_that_json_cannot_hold_is_not_sent(model: type) -> None:
 
 
 @typed
+def test_a_value_that_its_type_could_not_open_is_not_sent(model: type) -> None:
+    document, store = opened('{"items":[{"id":1}]}', model)
+    document.value.items[0].id = "one"
+    with pytest.raises(ValueError, match="id"):
+        save(document)
+    assert not store.saves
+
+
+@typed
 def test_a_member_is_removed_though_the_type_respells_and_reorders(model: type) -> None:
     slots = [f"2026-01-0{day}T09:00:00.000+01:00" for day in (5, 3, 9, 1, 3)]
     document, store = opened(json.dumps({"slots": slots, "new": 1}), model)

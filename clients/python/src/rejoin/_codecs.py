@@ -44,7 +44,7 @@ def codec_for(model: type[Any] | None) -> Codec[Any]:
 
         def encode(value: Any) -> Json:
             serializer = model.__pydantic_serializer__
-            return serializer.to_python(value, mode="json", by_alias=True, round_trip=True, warnings="error")
+            return serializer.to_python(value, mode="json", by_alias=True, round_trip=True, warnings=False)
 
     elif isinstance(model, type) and dataclasses.is_dataclass(model):
         read, encode = reader(model), write

@@ -11,6 +11,7 @@ import contextlib
 import dataclasses
 import enum
 import functools
+import inspect
 import operator
 import types
 import typing
@@ -61,14 +62,15 @@ def reader(hint: Any, outer: dict[type, Reader] | None = None) -> Reader:
         return lambda tree: tuple(read(item) for read, item in zip(parts, _expect(tree, list), strict=True))
     if kind in _COLLECTIONS:
         read_item = reader(arguments[0] if arguments else Any, outer)
-        return lambda tree: _COLLECTIONS[kind](map(read_item, _expect(tree, list)))
+        read_all = read_item.read_all if isinstance(read_item, _RecordReader) else functools.partial(map, read_item)
+        return lambda tree: _COLLECTIONS[kind](read_all(_expect(tree, list)))
     if kind in (dict, abc.Mapping) and arguments[:1] in ((), (str,)):
         read_value = reader(arguments[1] if arguments else Any, outer)
         return lambda tree: {name: read_value(item) for name, item in _expect(tree, dict).items()}
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
         return kind
     if isinstance(kind, type) and dataclasses.is_dataclass(kind):
-        return outer.get(kind) or _record_reader(kind, outer)
+        return outer.get(kind) or _RecordReader(kind, outer)
     raise TypeError(f"a dataclass with a field of the type {hint!r} cannot be a document; use a pydantic model")
 
 
@@ -119,29 +121,41 @@ def _field_names(kind: type) -> tuple[str, ...] | None:
     return tuple(field.name for field in dataclasses.fields(kind) if field.init)
 
 
-def _record_reader(kind: type, outer: dict[type, Reader]) -> Reader:
-    readers: dict[str, Reader] = {}
+class _RecordReader:
+    def __init__(self, kind: type, outer: dict[type, Reader]) -> None:
+        outer[kind] = self
+        hints, names = typing.get_type_hints(kind), _field_names(kind) or ()
+        self._kind = kind
+        self._readers = {name: reader(hints[name], outer) for name in names}
+        self._scalars = {name: hints[name] for name in names if hints[name] in (str, int, float, bool)}
+        parameters = inspect.signature(kind).parameters.values()
+        self._is_positional = names == tuple(one.name for one in parameters if one.kind is one.POSITIONAL_OR_KEYWORD)
 
-    def read(tree: Json) -> Any:
+    def __call__(self, tree: Json) -> Any:
         given = {}
         for name, item in _expect(tree, dict).items():
-            try:
-                if type(item) is scalars.get(name):
-                    given[name] = item
-                elif name in readers:
-                    given[name] = readers[name](item)
-            except ValueError as error:
-                raise ValueError(f"{kind.__name__}.{name}: {error}") from None
+            if name in self._readers:
+                given[name] = item if type(item) is self._scalars.get(name) else self._column(name, [item])[0]
         try:
-            return kind(**given)
+            return self._kind(**given)
         except TypeError as error:
-            raise ValueError(f"the document does not fit {kind.__name__}: {error}") from error
+            raise ValueError(f"the document does not fit {self._kind.__name__}: {error}") from error
 
-    outer[kind] = read
-    hints = typing.get_type_hints(kind)
-    readers |= {name: reader(hints[name], outer) for name in _field_names(kind) or ()}
-    scalars = {name: hints[name] for name in readers if hints[name] in (str, int, float, bool)}
-    return read
+    def read_all(self, trees: list[Json]) -> list[Any]:
+        """Complete records go field by field, which leaves most loops to native code."""
+        if self._is_positional and self._readers:
+            with contextlib.suppress(KeyError, TypeError):
+                columns = [list(map(operator.itemgetter(name), trees)) for name in self._readers]
+                return list(map(self._kind, *map(self._column, self._readers, columns)))
+        return list(map(self, trees))
+
+    def _column(self, name: str, items: list[Json]) -> list[Any]:
+        if set(map(type, items)) == {self._scalars.get(name)}:
+            return items
+        try:
+            return list(map(self._readers[name], items))
+        except ValueError as error:
+            raise ValueError(f"{self._kind.__name__}.{name}: {error}") from None
 
 
 def _read_union(hint: object, readers: list[Reader], tree: Json) -> Any:

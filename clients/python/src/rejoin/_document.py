@@ -105,7 +105,8 @@ class Document(Generic[T]):
         If `value` is changed while the save is in flight, it stays as it is, and the next save stores those changes.
         After an error it is unchanged too. After `UnknownOutcomeError`, call `save` again: it repeats the request under
         the same id. `DOCUMENT_GONE` means that the document was deleted or has expired; `reload` to start again.
-        `UNCLEAR_EDIT` means that several changes of one list cannot be told apart; nothing was sent.
+        `UNCLEAR_EDIT` means that several changes of one list cannot be told apart. Nothing is sent then, nor if
+        `value` does not fit its type, which raises `ValueError`.
         """
         await self._save(options, settles=False)
 
@@ -175,7 +176,7 @@ class Document(Generic[T]):
             raise
 
     async def _on_saved(self, applied: Applied, to: bytes, mark: bytes | None, options: WriteOptions) -> None:
-        if applied.view is None:
+        if applied.view is None or applied.view == to:
             self._go_on_from(applied.context, [to])
         elif not self._show_if_still(mark, applied.context, [applied.view]):
             await self._confirm(options)

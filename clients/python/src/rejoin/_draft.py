@@ -43,6 +43,9 @@ class Draft:
             partial, whole = self._shown(text), self._shown(written(Patch(False, set(patch.filled_in))))
             if lost := {path for path in patch.filled_in if _at(partial, path) != _at(whole, path)}:
                 text = written(Patch(False, lost))
+        # Neither dataclasses nor models check an assignment, and a document that does not fit could not be opened.
+        if self.codec is not UNTYPED:
+            self.codec.decode(text)
         return Draft.new(self.codec, text, edited)
 
     def _shown(self, text: bytes) -> Json:

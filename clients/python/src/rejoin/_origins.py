@@ -40,7 +40,10 @@ def find_origins(stored: Sequence[Json], seen: Sequence[Json], id_field: str | N
         for leaf, count in new_counts.items()
         if count == old_counts[leaf] or (count < old_counts[leaf] and len(seen) < len(stored))
     }
-    ids = {leaf for leaf in kept if leaf[0] == (id_field,)}
+    # Without a declared id, a field serves as one if it tells all items apart.
+    unique = Counter(path for path, value in kept if old_counts[path, value] == 1)
+    id_paths = {(id_field,)} if id_field else {path for path, count in unique.items() if count == len(seen)}
+    ids = {leaf for leaf in kept if leaf[0] in id_paths}
     groups: defaultdict[frozenset[_Leaf], tuple[list[int], list[int]]] = defaultdict(lambda: ([], []))
     for side, items in enumerate((old, new)):
         for index, leaves in enumerate(items):
