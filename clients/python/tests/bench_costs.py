@@ -22,7 +22,7 @@ import rejoin
 from rejoin import aio
 
 NODES = os.environ["REJOIN_NODES"]
-ROUNDS = 7
+ROUNDS = 15
 BATCH_ITEMS = 1024
 
 Work = Callable[[], Awaitable[object]]
@@ -101,7 +101,8 @@ async def compare(label: str, measured: Work, plain: Work, before: Work | None =
         if before:
             await before()
         rounds.append((await cpu_ms(measured), await cpu_ms(plain)))
-    ours, theirs = map(statistics.median, zip(*rounds, strict=True))
+    # A median would leave out the full garbage collections of whichever side causes them less often.
+    ours, theirs = map(statistics.mean, zip(*rounds, strict=True))
     print(f"{label}: {ours / theirs:.1f} times ({ours:.1f} ms against {theirs:.1f})", flush=True)
 
 
@@ -121,7 +122,7 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
         fields = value if isinstance(value, dict) else vars(value)
         index = len(items) // 2
         if isinstance(item := fields["items"][index], str | float | int):
-            fields["items"][index] += item
+            fields["items"][index] += "!" if isinstance(item, str) else 1
         else:
             (item if isinstance(item, dict) else vars(item))["count"] = random.randrange(1000)
 

@@ -35,7 +35,7 @@ def recording_bucket(sent: list[Any]) -> aio.Bucket:
         sent.extend(requests)
         yield kv_pb2.BatchPutResponse(error=kv_pb2.ItemError(code=3, outcome="not-stored"))
 
-    node = mock.Mock(call=call, kv=mock.Mock(BatchPut=batch, BatchApply=batch))
+    node = mock.Mock(call=call, pipeline=None, kv=mock.Mock(BatchPut=batch, BatchApply=batch))
     cluster = mock.Mock(timeout=10, call=lambda _, send, *__: send(node, 10))
     cluster.write = cluster.call
     cluster.tokens.issue.return_value = b""

@@ -70,7 +70,7 @@ def test_under_one_in_a_hundred_reads_is_repeated(round_trip: float, blocked_s: 
         await asyncio.gather(*(read() for _ in range(25)))
         await cluster.close()
 
-    connection = mock.AsyncMock(is_ready=lambda: True)
+    connection = mock.AsyncMock(refusal="", is_ready=lambda: True)
     with (
         mock.patch("time.monotonic", lambda: clock.now),
         mock.patch.object(_link, "Connection", return_value=connection),
