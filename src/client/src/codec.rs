@@ -1,7 +1,7 @@
 //! Reads a document as the application's type, and makes the document to store from the application's value.
 
 use crate::error::Error;
-use crate::patch::{Patch, UnclearList};
+use crate::patch::{Patch, UnclearPart};
 use rejoin_edits::Layout;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,25 +20,34 @@ pub fn changed<T: Serialize + DeserializeOwned>(
     texts: [&str; 3],
     layout: &Layout,
 ) -> Result<String, Error> {
-    let mut patch = Patch::default();
+    // The type may not take an object that has only its changed fields.
+    checked::<T>(Patch::default(), texts, layout)
+        .or_else(|_| checked::<T>(Patch::filling_whole(), texts, layout))
+}
+
+fn checked<T: Serialize + DeserializeOwned>(
+    mut patch: Patch,
+    texts: [&str; 3],
+    layout: &Layout,
+) -> Result<String, Error> {
     let to = patch.apply(texts, layout).map_err(unclear)?.into_owned();
-    if !patch.guessed_lists.is_empty() {
+    if !patch.guesses.is_empty() {
         let read = |json: &str| decode::<Value>(encode(&decode::<T>(json.as_bytes())?)?.as_bytes());
         let found = read(&to)?;
         let wanted = read(texts[2])?;
-        let mut lists = patch.guessed_lists.into_iter();
-        if let Some(path) = lists.find(|path| found.pointer(path) != wanted.pointer(path)) {
-            return Err(unclear(UnclearList(path)));
+        let mut guesses = patch.guesses.into_iter();
+        if let Some(path) = guesses.find(|path| found.pointer(path) != wanted.pointer(path)) {
+            return Err(unclear(UnclearPart(path)));
         }
     }
     Ok(to)
 }
 
-fn unclear(UnclearList(path): UnclearList) -> Error {
+fn unclear(UnclearPart(path): UnclearPart) -> Error {
     Error::Refused {
         reason: "UNCLEAR_EDIT".to_owned(),
         message: format!(
-            "nothing was stored: your type does not hold the items of {path} as they are stored, and it is unclear which of them you have changed; save one change at a time, or declare the list with `byId`"
+            "nothing was stored: your type does not hold {path} as it is stored, and it is unclear which stored part you have changed; in a list, save one change at a time, or declare it with `byId`"
         ),
     }
 }
@@ -53,8 +62,32 @@ fn unfit(error: serde_json::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::net::Ipv6Addr;
+
+    #[test]
+    fn object_that_the_type_has_filled_in_reads_back_as_it_was_edited() {
+        #[derive(Default, Serialize, serde::Deserialize)]
+        struct Address {
+            city: String,
+            zip: String,
+        }
+        #[derive(Serialize, serde::Deserialize)]
+        struct Profile {
+            #[serde(default)]
+            address: Address,
+        }
+        let edited = r#"{"address":{"city":"Oslo","zip":""}}"#;
+        let texts = ["{}", r#"{"address":{"city":"","zip":""}}"#, edited];
+        assert_eq!(changed::<Profile>(texts, &Layout::Auto).unwrap(), edited);
+    }
+
+    #[test]
+    fn removal_of_a_name_that_the_type_respells_is_not_ignored() {
+        let texts = [r#"{"::01":1}"#, r#"{"::1":1}"#, "{}"];
+        let refusal = changed::<BTreeMap<Ipv6Addr, u8>>(texts, &Layout::Auto).unwrap_err();
+        assert!(refusal.to_string().contains("UNCLEAR_EDIT"), "{refusal}");
+    }
 
     #[test]
     fn member_of_a_set_that_the_type_sorts_and_respells_is_not_mistaken() {

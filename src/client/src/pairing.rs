@@ -53,6 +53,7 @@ pub fn predecessors(seen: &[&str], edited: &[&str], layout: &Layout) -> Predeces
         }
         Layout::Set => {}
         _ => {
+            pair_by_unique_fields(&mut of_edited, seen, edited);
             let (old, new) = unpaired(&of_edited, seen.len());
             if old == new {
                 new.into_iter()

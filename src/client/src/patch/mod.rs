@@ -9,21 +9,30 @@ use crate::pairing::{Fields, Origins, fields, items, origins, predecessors};
 use rejoin_edits::Layout;
 use std::borrow::Cow;
 
-/// The JSON pointer of a list in which it is unclear which stored item the application has changed.
+/// The JSON pointer of a part for which it is unclear what the application's change means for what is stored.
 #[derive(Debug, PartialEq, Eq)]
-pub struct UnclearList(pub String);
+pub struct UnclearPart(pub String);
 
 /// One application of changes.
 #[derive(Debug, Default)]
 pub struct Patch {
     path: String,
-    /// The lists whose items were paired by position alone. Decoding the result shows whether that was right.
-    pub guessed_lists: Vec<String>,
+    /// An object that the type has filled in is stored with all its fields, and not only with the changed ones.
+    fills_whole: bool,
+    /// The parts that may not read back as they were edited, such as lists whose items were paired by position alone.
+    pub guesses: Vec<String>,
 }
 
-type Patched<'a> = Result<Cow<'a, str>, UnclearList>;
+type Patched<'a> = Result<Cow<'a, str>, UnclearPart>;
 
 impl Patch {
+    pub fn filling_whole() -> Self {
+        Self {
+            fills_whole: true,
+            ..Self::default()
+        }
+    }
+
     pub fn apply<'a>(
         &mut self,
         [stored, seen, edited]: [&'a str; 3],
@@ -36,7 +45,9 @@ impl Patch {
             return Ok(edited.into());
         }
         // The type may have filled in an object that is not stored.
-        let object = if stored == "null" { "{}" } else { stored };
+        let is_filled = stored == "null" && seen.starts_with('{') && !self.fills_whole;
+        self.guesses.extend(is_filled.then(|| self.path.clone()));
+        let object = if is_filled { "{}" } else { stored };
         if let [Some(stored), Some(seen), Some(edited)] = [object, seen, edited].map(fields) {
             self.apply_to_fields(stored, &seen, edited, layout)
         } else if let [Some(stored), Some(seen), Some(edited)] = [stored, seen, edited].map(items) {
@@ -53,8 +64,7 @@ impl Patch {
         layout: &Layout,
     ) -> Patched<'a> {
         let length = self.path.len();
-        self.path.push('/');
-        self.path += &name.replace('~', "~0").replace('/', "~1");
+        self.path += &step(name);
         let patched = self.apply(texts, layout.child(name));
         self.path.truncate(length);
         patched
@@ -75,7 +85,9 @@ impl Patch {
                     let texts = [stored.remove(name).unwrap_or("null"), seen, edited];
                     changed.push((name.clone(), self.apply_within(name, texts, layout)?));
                 }
-                None => drop(stored.remove(name)),
+                None if stored.remove(name).is_some() => {}
+                // The type may have respelled the name.
+                None => self.guesses.push(format!("{}{}", self.path, step(name))),
             }
         }
         stored.extend(edited);
@@ -96,14 +108,14 @@ impl Patch {
     ) -> Patched<'a> {
         let predecessors = predecessors(seen, edited, layout);
         let touched = predecessors.touched(seen, edited);
-        let unclear = || UnclearList(self.path.clone());
+        let unclear = || UnclearPart(self.path.clone());
         let Origins { of_seen, is_guess } = origins(stored, seen, &touched).ok_or_else(unclear)?;
         let original = |index: usize| of_seen[index].map_or(seen[index], |origin| stored[origin]);
         if predecessors.is_unclear(seen, original) {
             return Err(unclear());
         }
         if is_guess {
-            self.guessed_lists.push(self.path.clone());
+            self.guesses.push(self.path.clone());
         }
 
         // Each item of the result, with its index among the stored ones.
@@ -147,6 +159,11 @@ impl Patch {
         texts.extend(unseen.map(|index| stored[index]));
         Ok(format!("[{}]", texts.join(",")).into())
     }
+}
+
+/// One step of a JSON pointer.
+fn step(name: &str) -> String {
+    format!("/{}", name.replace('~', "~0").replace('/', "~1"))
 }
 
 /// Undoes the sorting of a type, in a list whose items the application has not moved.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const LAYOUT: &str = r#"{"fields": {"items": {"by": "id"}, "times": "set"}}"#;
 
-fn patched(texts: [&str; 3]) -> Result<String, UnclearList> {
+fn patched(texts: [&str; 3]) -> Result<String, UnclearPart> {
     let layout = Layout::parse(LAYOUT.as_bytes()).unwrap();
     Patch::default().apply(texts, &layout).map(Cow::into_owned)
 }
@@ -93,7 +93,7 @@ fn one_edit_changes_one_stored_path_whatever_the_type_loses() {
 
 #[test]
 fn unclear_pairing_fails_only_if_it_matters() {
-    let unclear = Err(UnclearList("/l".to_owned()));
+    let unclear = Err(UnclearPart("/l".to_owned()));
     let seen = r#"{"l":[{"a":1},{"a":2}]}"#;
     let edited = r#"{"l":[{"a":3}]}"#;
     assert_eq!(
@@ -122,5 +122,18 @@ fn items_that_the_type_drops_stay_unless_they_repeat_a_removed_one() {
         ])
         .unwrap(),
         r#"[null,"a","c"]"#
+    );
+}
+
+#[test]
+fn items_that_move_and_change_keep_their_own_hidden_fields() {
+    let texts = [
+        r#"[{"a":1,"x":1},{"a":2,"x":2}]"#,
+        r#"[{"a":1},{"a":2}]"#,
+        r#"[{"a":2,"d":1},{"a":1,"d":1}]"#,
+    ];
+    assert_eq!(
+        patched(texts).unwrap(),
+        r#"[{"a":2,"d":1,"x":2},{"a":1,"d":1,"x":1}]"#
     );
 }
