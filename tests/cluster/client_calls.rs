@@ -226,11 +226,7 @@ async fn unlawful_script_is_pushed_with_warnings_and_bound_only_on_request() {
             .expect("pushed");
         assert_eq!(plugin.name, "append");
         assert_eq!(plugin.law_check.map(|check| check.grade), Some(0));
-        assert!(
-            logged().contains("fetch is not available"),
-            "{}",
-            logged()
-        );
+        assert!(logged().contains("fetch is not available"), "{}", logged());
 
         let properties = proto::Properties {
             resolver: Some(proto::Binding {

@@ -73,8 +73,50 @@ func (p *itemPairs) pairByKey(keysBefore, keysAfter []jsonText) {
 			p.sources[index], isPaired[sources[0]], waiting[keysAfter[index]] = sources[0], true, sources[1:]
 		}
 	}
+	p.closePaired(isPaired)
+}
+
+func (p *itemPairs) closePaired(isPaired []bool) {
 	p.openBefore = slices.DeleteFunc(p.openBefore, func(index int) bool { return isPaired[index] })
 	p.openAfter = slices.DeleteFunc(p.openAfter, func(index int) bool { return p.sources[index] != unpaired })
+}
+
+// pairByUniqueField pairs the open objects that share a field's value with each other and with no third one.
+func (p *itemPairs) pairByUniqueField(before, after []jsonText) {
+	earlierOwners, votes := fieldOwners(before, p.openBefore), map[int]int{}
+	for field, index := range fieldOwners(after, p.openAfter) {
+		if source, has := earlierOwners[field]; has && source != unpaired && index != unpaired {
+			if other, hasVote := votes[index]; hasVote && other != source {
+				source = unpaired
+			}
+			votes[index] = source
+		}
+	}
+	isPaired := make([]bool, len(before))
+	for _, index := range p.openAfter {
+		if source, has := votes[index]; has && source != unpaired && !isPaired[source] {
+			p.sources[index], isPaired[source] = source, true
+		}
+	}
+	p.closePaired(isPaired)
+}
+
+// fieldOwners gives for each name and value the one item that has it, or unpaired if several do.
+func fieldOwners(items []jsonText, indices []int) map[jsonMember]int {
+	owners := map[jsonMember]int{}
+	for _, index := range indices {
+		if !items[index].isObject() {
+			continue
+		}
+		for _, member := range items[index].members() {
+			if _, isTaken := owners[member]; isTaken {
+				owners[member] = unpaired
+			} else {
+				owners[member] = index
+			}
+		}
+	}
+	return owners
 }
 
 func (p *itemPairs) pairByPosition() {

@@ -82,6 +82,7 @@ func valuesByName(members []jsonMember) map[string]jsonText {
 
 func patchArray(stored, seen, edited []jsonText, l layout, path string) (jsonText, error) {
 	pairs := pairItems(seen, edited, func(one, other jsonText) bool { return one == other }, func(item jsonText) jsonText { return item }, l)
+	pairs.pairByUniqueField(seen, edited)
 	if slices.Equal(pairs.openBefore, pairs.openAfter) {
 		pairs.pairByPosition()
 	}
