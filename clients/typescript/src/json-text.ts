@@ -62,6 +62,19 @@ export function isEquivalent(one: string, other: string): boolean {
   return one === other || normalForm(one) === normalForm(other);
 }
 
+/** Whether `whole` is equivalent to `part`, apart from further fields at any depth. */
+export function isContainedIn(part: string, whole: string | undefined): boolean {
+  if (part === whole) return true;
+  if (whole === undefined) return false;
+  if (isObject(part) && isObject(whole)) {
+    const fields = fieldsOf(whole);
+    return [...fieldsOf(part)].every(([name, value]) => isContainedIn(value, fields.get(name)));
+  }
+  if (!isArray(part) || !isArray(whole)) return isEquivalent(part, whole);
+  const [items, others] = [partsOf(part), partsOf(whole)];
+  return items.length === others.length && items.every((item, index) => isContainedIn(item, others[index]));
+}
+
 function normalToken(token: string): string {
   return token[0] === '"' ? JSON.stringify(JSON.parse(token)) : exactly(token);
 }

@@ -123,7 +123,7 @@ function rowOf(item: string): Map<string, unknown> {
 }
 
 /** What the usual respellings of a value have in common. */
-function meaningOf(value: unknown): unknown {
+export function meaningOf(value: unknown): unknown {
   if (typeof value !== "string") return value;
   const number = TIME.test(value) ? Date.parse(value) : value ? Number(value) : Number.NaN;
   return Number.isFinite(number) ? number : value.trim().toLowerCase();

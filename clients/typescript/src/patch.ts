@@ -9,8 +9,9 @@ import { RefusedError } from "./errors.js";
 import { fieldsOf, isArray, isEquivalent, isObject, normalForm, objectOf, partsOf } from "./json-text.js";
 import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
 import { restoreSpellings } from "./numbers.js";
-import { findOrigins } from "./origins.js";
+import { findOrigins, meaningOf } from "./origins.js";
 import { Pairs } from "./pairs.js";
+import { type Doubts, nameOf, type Path } from "./read-back.js";
 
 /** A part of a document. It may be missing on either side. */
 export interface Shown {
@@ -19,8 +20,8 @@ export interface Shown {
 }
 
 export interface Place {
-  /** For errors. */
-  path: string;
+  path: Path;
+  doubts: Doubts;
   layout: Layout;
   /** The same part in the document's other siblings, whose value the application may have chosen. */
   rivals: Shown[];
@@ -39,9 +40,15 @@ export function patch({ stored, seen }: Shown, edited: string, place: Place): st
     return patchItems(stored, seen ?? "[]", edited, place);
   }
   if (isObject(edited) && seen && isObject(seen) && (isObject(stored) || (stored ?? "null") === "null")) {
-    return patchFields(stored, seen, edited, place);
+    if (isObject(stored)) return patchFields(stored, seen, edited, place);
+    if (isEquivalent(seen, edited)) return stored;
+    // The codec has filled the object in, and may or may not fill in the fields that are left out.
+    return place.doubts.mayGuess(place.path) ? patchFields(stored, seen, edited, place) : place.keepDigits(edited);
   }
-  return seen !== undefined && isEquivalent(seen, edited) ? stored : place.keepDigits(edited);
+  if (seen === undefined) return place.keepDigits(edited);
+  if (isEquivalent(seen, edited)) return stored;
+  if (stored === undefined || !isEquivalent(stored, seen)) place.doubts.changes.push(place.path);
+  return place.keepDigits(edited);
 }
 
 function patchFields(stored: string | undefined, seen: string, edited: string, place: Place): string | undefined {
@@ -50,21 +57,46 @@ function patchFields(stored: string | undefined, seen: string, edited: string, p
   const seenFields = seen === stored ? new Map(fields) : fieldsOf(seen);
   const rivalFields = place.rivals.map((rival) => [fieldsIn(rival.stored), fieldsIn(rival.seen)] as const);
   let isChanged = false;
-  for (const name of seenFields.keys()) if (!editedFields.has(name) && fields.delete(name)) isChanged = true;
+  const storedNameOf = storedNames(fields, seenFields, place);
+  for (const name of seenFields.keys()) {
+    if (editedFields.has(name)) continue;
+    if (fields.delete(storedNameOf(name))) isChanged = true;
+    else place.doubts.changes.push([...place.path, name]);
+  }
   for (const [name, value] of editedFields) {
-    const shown = { stored: fields.get(name), seen: seenFields.get(name) };
-    if (shown.seen === value) continue;
+    if (seenFields.get(name) === value) continue;
+    const storedName = storedNameOf(name);
+    const shown = { stored: fields.get(storedName), seen: seenFields.get(name) };
     const patched = patch(shown, value, {
       ...place,
-      path: `${place.path}.${name}`,
+      path: [...place.path, name],
       layout: layoutOfField(place.layout, name),
       rivals: rivalFields.map(([ones, others]) => ({ stored: ones.get(name), seen: others.get(name) })),
     });
     if (patched === undefined || patched === shown.stored) continue;
-    fields.set(name, patched);
+    fields.set(storedName, patched);
     isChanged = true;
   }
   return isChanged ? objectOf(fields) : stored;
+}
+
+/** Finds the stored name of a shown field, which the codec may have respelled, such as in lower case. */
+function storedNames(stored: Map<string, string>, seen: Map<string, string>, place: Place): (name: string) => string {
+  const fold = (name: string) => {
+    const meaning = meaningOf(name);
+    return typeof meaning === "string" ? meaning.replace(/[_-]/g, "") : meaning;
+  };
+  const unseen = new Map<unknown, string>();
+  for (const name of stored.keys()) if (!seen.has(name)) unseen.set(fold(name), name);
+  return (name) => {
+    const [other, shown] = [unseen.get(fold(name)), seen.get(name)];
+    if (other === undefined || shown === undefined) return name;
+    const [path, original] = [[...place.path, name], stored.get(other) ?? "null"];
+    const isAlike = isEquivalent(original, shown) || (isObject(original) && isObject(shown));
+    if (!stored.has(name) && isAlike) return place.doubts.mayGuess(path) ? other : name;
+    place.doubts.changes.push(path);
+    return name;
+  };
 }
 
 /** The items of one array in all three forms. */
@@ -88,6 +120,8 @@ function patchItems(storedArray: string, seenArray: string, editedArray: string,
   if (edits.oldLeft.some(isUnclear) || (isMoved && items.origins.newLeft.some(isUnclear))) throw unclearEdit(place);
 
   const removed = edits.oldLeft.flatMap((index) => items.origins.partners[index] ?? []).filter((index) => index >= 0);
+  // An item that the codec has dropped as a duplicate would take the place of the removed one.
+  if (removed.length > 0 && items.origins.oldLeft.length > 0) place.doubts.changes.push([...place.path, "length"]);
   const added = newItems(items, edits.newLeft, removed, place);
   let isChanged = isMoved || edits.oldLeft.length > 0 || edits.newLeft.length > 0;
   // What takes the place of each stored item, with the new items before it. Those that the codec dropped stay.
@@ -102,7 +136,7 @@ function patchItems(storedArray: string, seenArray: string, editedArray: string,
     if (origin >= 0) {
       let patched = stored[origin];
       if (item !== seen[partner]) {
-        const inner = { ...place, path: `${place.path}[${index}]`, layout: layoutOfItems(place.layout), rivals: [] };
+        const inner = { ...place, path: [...place.path, index], layout: layoutOfItems(place.layout), rivals: [] };
         patched = patch({ stored: patched, seen: seen[partner] }, item, inner);
         isChanged ||= patched !== stored[origin];
       }
@@ -196,7 +230,8 @@ function newItems({ stored, edited }: Items, added: number[], removed: number[],
   return new Map(added.map((index, rank) => [index, written[rank] as string]));
 }
 
-function unclearEdit({ path }: Place): RefusedError {
+function unclearEdit(place: Place): RefusedError {
+  const path = nameOf(place.path);
   const problem = `it is unclear which items of ${path} were changed, and the codec does not show all that they hold`;
   const message = `${problem}; save one change at a time, or declare the array with \`byId\``;
   return new RefusedError({ reason: "UNCLEAR_EDIT", message, metadata: { path } });

@@ -9,6 +9,7 @@ import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import type { Layout } from "./layout.js";
 import { Digits, hasLongInteger } from "./numbers.js";
 import { patch } from "./patch.js";
+import { type Doubts, readBack } from "./read-back.js";
 import { type Context, contextOf } from "./values.js";
 
 export interface Save {
@@ -70,8 +71,10 @@ export class Base {
     // It is for the node to refuse what is not JSON.
     if (!digits && ![stored, seen, edited].every(isJson)) return { ...save, from, to: edited };
     const rivals = others.map((other) => ({ stored: other.trim(), seen: roundTrip(other, codec).trim() }));
-    const place = { path: "value", layout, rivals, keepDigits };
-    return { ...save, from, to: patch({ stored: stored.trim(), seen: seen.trim() }, edited.trim(), place) ?? stored };
+    const shown = { stored: stored.trim(), seen: seen.trim() };
+    const write = (doubts: Doubts) =>
+      patch(shown, edited.trim(), { path: [], layout, rivals, keepDigits, doubts }) ?? stored;
+    return { ...save, from, to: readBack(write, edited, (document) => roundTrip(document, codec)) };
   }
 }
 

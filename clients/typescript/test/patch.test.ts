@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { type Codec, decodeText, encodeText, json } from "../src/codec.js";
 import type { Layout } from "../src/layout.js";
 import { Base } from "../src/save.js";
@@ -131,7 +132,7 @@ test("an unclear pairing is refused, unless the layout or the codec makes it nee
 });
 
 test("only the changed leaves of an object that the type filled in are written", () => {
-  const codec = json((value: Any) => ({ a: value.a ?? { city: "", zip: "", tags: ["new"] } }));
+  const codec = json((value: Any) => ({ a: { city: "", zip: "", tags: ["new"], ...value.a } }));
   for (const stored of ["{}", '{"a":null}']) {
     assert.equal(
       saved(stored, ({ a }) => Object.assign(a, { city: "Oslo" }), codec),
@@ -142,6 +143,67 @@ test("only the changed leaves of an object that the type filled in are written",
       '{"a":{"tags":["new","b"]}}',
     );
   }
+});
+
+const typed = (shape: z.ZodRawShape) => json(z.object(shape).parse);
+const NOT_READ_BACK = { reason: "UNCLEAR_EDIT", message: /would not be read back/ };
+
+test("an object that the type filled in is written whole if its changed leaves would not read back", () => {
+  const n = z.object({ email: z.boolean(), sms: z.boolean() }).default({ email: true, sms: false });
+  const tick = (value: Any) => Object.assign(value.n, { sms: true });
+  assert.equal(saved("{}", tick, typed({ n })), '{"n":{"email":true,"sms":true}}');
+  const outer = typed({ o: z.object({ n, size: z.number().default(1) }).prefault({}) });
+  assert.equal(
+    saved("{}", ({ o }) => tick(o), outer),
+    '{"o":{"n":{"email":true,"sms":true}}}',
+  );
+  const map = typed({ m: z.record(z.string(), z.number()).default(() => ({ a: 1, b: 2 })) });
+  assert.equal(
+    saved("{}", ({ m }) => Object.assign(m, { c: 3 }), map),
+    '{"m":{"a":1,"b":2,"c":3}}',
+  );
+  assert.equal(
+    saved("{}", ({ m }) => delete m.a, map),
+    '{"m":{"b":2}}',
+  );
+  assert.throws(() => saved("{}", ({ m }) => Object.assign(m, { a: "x" }), map), z.ZodError);
+});
+
+test("an edit of a name that the type respells reaches the stored name, or is refused", () => {
+  const map = typed({ m: z.record(z.string().toLowerCase(), z.number()) });
+  assert.equal(
+    saved('{"m":{"Ann":1}}', ({ m }) => delete m.ann, map),
+    '{"m":{}}',
+  );
+  assert.equal(
+    saved('{"m":{"Ann":1}}', ({ m }) => m.ann++, map),
+    '{"m":{"Ann":2}}',
+  );
+  assert.throws(() => saved('{"m":{"Ann":1,"ann":1}}', ({ m }) => delete m.ann, map), NOT_READ_BACK);
+  assert.equal(
+    saved('{"N":0}', (value) => value.n++, typed({ n: z.number().default(0) })),
+    '{"N":0,"n":1}',
+  );
+  const set = listOf((items) => [...new Set(items.map((item) => item.toLowerCase()))]);
+  assert.throws(() => saved('{"l":["Red","red","blue"]}', ({ l }) => l.shift(), set), NOT_READ_BACK);
+});
+
+test("an edit that a one-way conversion would misread is refused, but not one that the type tidies", () => {
+  const cents = typed({ n: z.number().transform((n) => n / 100) });
+  assert.throws(() => saved('{"n":1000}', (value) => value.n++, cents), NOT_READ_BACK);
+  const renamed = json((value: Any) => ({ n: value.count }));
+  assert.throws(() => saved('{"count":1}', (value) => value.n++, renamed), NOT_READ_BACK);
+  const trimmed = typed({ s: z.string().trim() });
+  assert.equal(
+    saved('{"s":" a"}', (value) => Object.assign(value, { s: " b" }), trimmed),
+    '{"s":" b"}',
+  );
+});
+
+test("an ordinary save decodes nothing", () => {
+  const codec = json(() => assert.fail());
+  const { to } = new Base("context", ['{"n":1,"x":1}'], '{"n":1}').save('{"n":2,"m":1}', codec, "auto");
+  assert.equal(to, '{"n":2,"x":1,"m":1}');
 });
 
 function isFields(value: unknown): boolean {
