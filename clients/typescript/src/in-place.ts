@@ -1,10 +1,11 @@
 // Makes an application's value equal to a newer one by changing its objects, so that references to them stay current.
 //
-// Invariant: an object that is frozen, or that other parts or documents may share, is replaced and never changed.
+// Invariant: an object that is frozen, or that other parts or documents may share, is replaced and never changed. So is
+// an item of a list, unless its id or its content shows which item it has become.
 
 import { isPlain, kindOf } from "./json-encoder.js";
 import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
-import { Pairs } from "./pairs.js";
+import { marksOf, Pairs } from "./pairs.js";
 
 type Fields = Record<string, unknown>;
 
@@ -72,16 +73,22 @@ export class InPlaceMerge {
     const old = [...target];
     const pairs = new Pairs(old.length, source.length, (one, other) => this.#isEqual(old[one], source[other]));
     const differing = new Set(pairs.newLeft);
-    const pairBy = (keyOf: (item: unknown, index: number) => unknown) =>
+    const pairBy = (keyOf: (item: unknown) => unknown) =>
       pairs.byKey(
-        (index) => keyOf(old[index], index),
-        (index) => keyOf(source[index], index),
+        (index) => keyOf(old[index]),
+        (index) => keyOf(source[index]),
       );
     const idOf = (item: unknown) => (isObject(item) ? keyOf((item as Fields)[idFieldOf(layout) ?? "id"]) : undefined);
     pairBy(idOf);
     pairBy((item) => (isObject(item) ? keyOf(item) : undefined));
     // Items with different ids, or different members of a set, are not versions of each other.
-    if (layout !== "set") pairBy((item, index) => (idOf(item) === undefined ? index : undefined));
+    const marksIn = (item: unknown) =>
+      isObject(item) && idOf(item) === undefined
+        ? marksOf(Object.entries(item).map(([name, field]) => [name, String(keyOf(field))]))
+        : [];
+    if (layout !== "set" && pairs.oldLeft.length > 0 && pairs.newLeft.length > 0) {
+      pairs.byMarks(old.map(marksIn), source.map(marksIn));
+    }
     for (let index = 0; index < source.length; index++) {
       const kept = old[pairs.partners[index] as number];
       target[index] = differing.has(index) ? this.#merge(kept, source[index], layoutOfItems(layout)) : kept;

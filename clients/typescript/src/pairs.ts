@@ -2,6 +2,15 @@
 //
 // Invariant: an item has at most one partner, and each pass takes linear time.
 
+const SEVERAL = -1;
+/** Unrelated items have these values in common by chance. */
+const COMMON = /^(true|false|null|undefined|0|""|\[\]|\{\})$/;
+
+/** The marks of an item, for `Pairs.byMarks`. Takes the name of each field, and its value as text. */
+export function marksOf(fields: [name: string, value: string][]): string[] {
+  return fields.filter(([, value]) => !COMMON.test(value)).map(([name, value]) => `${name}:${value}`);
+}
+
 export class Pairs {
   /** For each new item, the index of its old one, or -1. */
   readonly partners: Int32Array;
@@ -40,10 +49,39 @@ export class Pairs {
     this.newLeft = this.newLeft.filter((index) => this.partners[index] === -1);
   }
 
+  /**
+   * Pairs those left by the marks that one old and one new item have, and no other item. An item whose marks point to
+   * several items stays as it is. Both arguments have the marks of every item of their list.
+   */
+  byMarks(oldMarks: string[][], newMarks: string[][]): void {
+    const [oldOwners, newOwners] = [soleOwners(oldMarks), soleOwners(newMarks)];
+    const [ofOld, ofNew] = [new Map<number, number>(), new Map<number, number>()];
+    for (const [mark, oldIndex] of oldOwners) {
+      const newIndex = newOwners.get(mark) ?? SEVERAL;
+      if (oldIndex === SEVERAL || newIndex === SEVERAL) continue;
+      vote(ofOld, oldIndex, newIndex);
+      vote(ofNew, newIndex, oldIndex);
+    }
+    this.byKey(
+      (index) => (ofNew.get(ofOld.get(index) ?? SEVERAL) === index ? index : undefined),
+      (index) => ofNew.get(index),
+    );
+  }
+
   /** Pairs those left that have the same index. */
   byPosition(): void {
     this.byKey(Number, Number);
   }
+}
+
+function soleOwners(marks: string[][]): Map<string, number> {
+  const owners = new Map<string, number>();
+  for (const [index, ofItem] of marks.entries()) for (const mark of ofItem) vote(owners, mark, index);
+  return owners;
+}
+
+function vote<Key>(votes: Map<Key, number>, key: Key, index: number): void {
+  votes.set(key, (votes.get(key) ?? index) === index ? index : SEVERAL);
 }
 
 function groupBy(indexes: number[], keyOf: (index: number) => unknown): Map<unknown, number[]> {

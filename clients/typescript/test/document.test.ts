@@ -35,14 +35,24 @@ function open(stored: string | undefined, codec: Codec<Any> = json()) {
 }
 
 test("references at every depth stay current", async () => {
-  const { document, merge } = open('{"l":[{"id":1},{"id":2,"n":"a"}],"m":[{"a":1},{"b":1},{"c":1}],"gone":1}');
+  const { document, merge } = open('{"l":[{"id":1},{"id":2,"n":"a"}],"m":[{"a":1,"n":"a"},{"b":1},{"c":1}],"gone":1}');
   const kept = document.value;
   const [list, [first, second], [a, b]] = [kept.l, kept.l, kept.m];
-  const merged = '{"l":[{"id":3},{"id":4},{"id":2,"n":"b"}],"m":[{"a":2},{"c":1},{"b":1}],"__proto__":{"x":1}}';
+  const merged = '{"l":[{"id":3},{"id":4},{"id":2,"n":"b"}],"m":[{"a":2,"n":"a"},{"c":1},{"b":1}],"__proto__":{"x":1}}';
   await merge(merged);
   assert.equal(JSON.stringify(kept), merged);
   assert(document.value === kept && kept.l === list && list[2] === second && kept.m[0] === a && kept.m[2] === b);
   assert.deepEqual(first, { id: 1 });
+});
+
+test("a kept item never becomes another item", async () => {
+  const { document, merge } = open('{"l":[{"n":"a","done":true},{"n":"b","done":false}]}');
+  const { l } = document.value;
+  const b = l[1];
+  await merge('{"l":[{"n":"a","done":true},{"n":"new","done":false},{"n":"b","done":true}]}');
+  assert.equal(l[2], b);
+  await merge('{"l":[{"n":"a","done":true},{"n":"new","done":false},{"n":"jam","done":true}]}');
+  assert.deepEqual([b.n, l[2].n], ["b", "jam"]);
 });
 
 test("frozen and shared objects are replaced, and not changed", async () => {
