@@ -38,6 +38,8 @@ export class OpenDocument<T> {
   #base: Base;
   /** A save that may be stored, and whose context is not known yet. */
   #pending: Save | undefined;
+  /** After `saveCopy`, the objects of `value` are the program's state, and are never changed. */
+  #holdsCopies = false;
   #turn: Promise<unknown> = Promise.resolve();
 
   private constructor(home: DocumentHome<T>, key: Uint8Array, base: Base, value: T) {
@@ -92,12 +94,14 @@ export class OpenDocument<T> {
   /**
    * For programs that copy their state. Stores what differs between `copy` and the previous copy, or the document as
    * `open`, `save` or `reload` last showed it. `value` then is `copy`, without other writers' edits: `reload` shows those.
+   * From the first call on, saves and reloads replace `value`, and change none of its objects.
    */
   async saveCopy(copy: T, options: WriteOptions = {}): Promise<void> {
     checkOptions("saveCopy", options, known.WRITE);
     return this.#inTurn(async () => {
       const edited = encodeText(this.#home.codec, copy);
       this.value = copy;
+      this.#holdsCopies = true;
       const save = await this.#prepare(edited, await this.#home.layout(options), options, false);
       await this.#sendAsOwn(save, options);
     });
@@ -222,7 +226,7 @@ export class OpenDocument<T> {
     // A codec may put the same default objects into every value that it decodes, or even return the same value.
     const empty = this.#tryDecode("{}");
     const others = () => [empty, this.#tryDecode(this.#base.documents[0] ?? "{}")];
-    const merge = new InPlaceMerge(this.value === empty ? undefined : this.value, others);
+    const merge = new InPlaceMerge(this.#holdsCopies || this.value === empty ? undefined : this.value, others);
     let value = merge.merge(shown, layout) as T;
     let seen = (merge.isChanged ? undefined : current) ?? snapshotOf(codec, value);
     if (merge.hasKeptInstance && !isEquivalent(seen.trim(), snapshotOf(codec, shown).trim())) {

@@ -102,6 +102,16 @@ test("a copy goes on from the writer's own document and context", async () => {
   assert.deepEqual([context, omitValue, document.value], ["after1", true, { n: 1, title: "b" }]);
 });
 
+test("a program's copy is never changed", async () => {
+  const { document, merge } = open('{"l":[1]}');
+  const state = { ...document.value, n: 1 };
+  await document.saveCopy(state);
+  await merge('{"l":[1,2],"n":1}');
+  const next = document.value;
+  await merge('{"l":[3],"n":1}');
+  assert.deepEqual([state.l, next.l, document.value.l], [[1], [1, 2], [3]]);
+});
+
 test("a node that refuses defaults gets the save without them, under another id", async () => {
   const { document, answers, sent } = open(
     undefined,
