@@ -3,9 +3,10 @@
 // Invariant: `value` differs from what the base has seen only by the application's own changes.
 
 import type { Bucket, GetOptions, WriteOptions } from "./bucket.js";
-import { type Codec, decodeText, encodeText, snapshotOf } from "./codec.js";
+import { type Codec, decodeText, encodeText, isJsonCodec, snapshotOf } from "./codec.js";
 import { type DocumentState, encodeDump } from "./dump.js";
 import { RefusedError, UnavailableError } from "./errors.js";
+import { type Identities, identitiesOf } from "./identities.js";
 import { InPlaceMerge } from "./in-place.js";
 import { isEquivalent } from "./json-text.js";
 import * as known from "./known-options.js";
@@ -40,6 +41,8 @@ export class OpenDocument<T> {
   #pending: Save | undefined;
   /** After `saveCopy`, the objects of `value` are the program's state, and are never changed. */
   #holdsCopies = false;
+  /** The objects of `value` when it encoded as `seen`. They count only while that is what the base has seen. */
+  #shown: { seen: string | undefined; identities: Identities | undefined };
   #turn: Promise<unknown> = Promise.resolve();
 
   private constructor(home: DocumentHome<T>, key: Uint8Array, base: Base, value: T) {
@@ -48,6 +51,7 @@ export class OpenDocument<T> {
     this.#base = base;
     this.value = value;
     this.siblings = this.#siblingsOf(base.documents);
+    this.#shown = { seen: base.seen, identities: this.#identities() };
   }
 
   /** @internal */
@@ -63,6 +67,8 @@ export class OpenDocument<T> {
     // The type may have changed since the dump. What it now drops or adds must not pass for an edit.
     const base = new Base(context, documents, seen && roundTrip(seen, home.codec));
     const document = new OpenDocument(home, key, base, decodeText(home.codec, edited));
+    // The items of unsaved changes are not where they were shown.
+    if (edited !== seen) document.#shown.identities = undefined;
     document.#pending = pending && { ...pending, edited: roundTrip(pending.edited, home.codec) };
     return document;
   }
@@ -78,7 +84,8 @@ export class OpenDocument<T> {
    *
    * After `UnknownOutcomeError`, call `save` again: it repeats the request under the same id. `DOCUMENT_GONE` means
    * that the document was deleted or has expired; `reload` to start again. `UNCLEAR_EDIT` means that several items of an
-   * array were changed at once, and that a wrong guess would lose what the codec does not show of them.
+   * array were changed at once, and that a wrong guess would lose what the codec does not show of them, or that the
+   * codec would not read a change back.
    */
   async save(options: WriteOptions = {}): Promise<void> {
     checkOptions("save", options, known.WRITE);
@@ -150,9 +157,11 @@ export class OpenDocument<T> {
 
   async #saveAndShow(options: WriteOptions, settles: boolean): Promise<void> {
     const edited = encodeText(this.#home.codec, this.value);
+    const identities = this.#identities();
     const layout = await this.#home.layout(options);
-    const save = await this.#prepare(edited, layout, options, settles);
+    const save = await this.#prepare(edited, layout, options, settles, identities);
     const applied = await this.#send(save, options, false);
+    this.#shown = { seen: edited, identities };
     // The save is stored, so what follows must not fail it.
     await this.#onSaved(save, applied, layout, options).catch((error: unknown) => {
       this.warnings = [...this.warnings, `the merged document could not be read: ${String(error)}`];
@@ -160,12 +169,20 @@ export class OpenDocument<T> {
   }
 
   /** The save of a value. A pending save of another value is completed first. */
-  async #prepare(edited: string, layout: Layout, options: WriteOptions, settles: boolean): Promise<Save> {
+  async #prepare(
+    edited: string,
+    layout: Layout,
+    options: WriteOptions,
+    settles: boolean,
+    identities?: Identities,
+  ): Promise<Save> {
     this.warnings = [];
     if (settles || this.#pending?.edited !== edited) await this.#confirm(options);
     if (this.#pending) return this.#pending;
     const { context, documents, seen } = this.#base;
-    return new Base(context, settles ? documents : documents.slice(0, 1), seen).save(edited, this.#home.codec, layout);
+    const base = new Base(context, settles ? documents : documents.slice(0, 1), seen);
+    const shown = this.#shown.seen === seen && !settles ? this.#shown.identities : undefined;
+    return base.save(edited, this.#home.codec, layout, [shown, identities]);
   }
 
   async #onSaved(save: Save, applied: Applied<string>, layout: Layout, options: WriteOptions): Promise<void> {
@@ -236,6 +253,14 @@ export class OpenDocument<T> {
     this.#goOnFrom(new Base(context, documents, seen));
     this.value = value;
     this.siblings = siblings;
+    this.#shown = { seen, identities: this.#identities() };
+  }
+
+  /** None if the codec hides nothing, because no wrong pairing of items then loses anything. */
+  #identities(): Identities | undefined {
+    const { documents, seen } = this.#base;
+    const isNeeded = isJsonCodec(this.#home.codec) && !this.#holdsCopies && seen !== documents[0];
+    return isNeeded ? identitiesOf(this.value) : undefined;
   }
 
   #tryDecode(document: string): T | undefined {

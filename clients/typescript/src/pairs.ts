@@ -67,11 +67,6 @@ export class Pairs {
       (index) => ofNew.get(index),
     );
   }
-
-  /** Pairs those left that have the same index. */
-  byPosition(): void {
-    this.byKey(Number, Number);
-  }
 }
 
 function soleOwners(marks: string[][]): Map<string, number> {

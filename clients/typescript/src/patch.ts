@@ -6,11 +6,21 @@
 // Invariant: wherever `seen` and `edited` agree, the result has the stored text, or nothing if nothing is stored.
 
 import { RefusedError } from "./errors.js";
-import { fieldsOf, isArray, isEquivalent, isObject, normalForm, objectOf, partsOf } from "./json-text.js";
+import type { Identities } from "./identities.js";
+import {
+  fieldsOf,
+  isArray,
+  isContainedIn,
+  isEquivalent,
+  isObject,
+  normalForm,
+  objectOf,
+  partsOf,
+} from "./json-text.js";
 import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
 import { restoreSpellings } from "./numbers.js";
 import { findOrigins, meaningOf } from "./origins.js";
-import { Pairs } from "./pairs.js";
+import { marksOf, Pairs } from "./pairs.js";
 import { type Doubts, nameOf, type Path } from "./read-back.js";
 
 /** A part of a document. It may be missing on either side. */
@@ -25,6 +35,8 @@ export interface Place {
   layout: Layout;
   /** The same part in the document's other siblings, whose value the application may have chosen. */
   rivals: Shown[];
+  /** The application's objects behind `seen` and `edited`, if it changes them in place. */
+  identities: [seen?: Identities, edited?: Identities];
   /** Gives a new value the digits of the stored numbers that it was made from. */
   keepDigits(json: string): string;
 }
@@ -71,6 +83,7 @@ function patchFields(stored: string | undefined, seen: string, edited: string, p
       ...place,
       path: [...place.path, name],
       layout: layoutOfField(place.layout, name),
+      identities: identitiesAt(place, name, name),
       rivals: rivalFields.map(([ones, others]) => ({ stored: ones.get(name), seen: others.get(name) })),
     });
     if (patched === undefined || patched === shown.stored) continue;
@@ -136,7 +149,8 @@ function patchItems(storedArray: string, seenArray: string, editedArray: string,
     if (origin >= 0) {
       let patched = stored[origin];
       if (item !== seen[partner]) {
-        const inner = { ...place, path: [...place.path, index], layout: layoutOfItems(place.layout), rivals: [] };
+        const [path, identities] = [[...place.path, index], identitiesAt(place, partner, index)];
+        const inner = { ...place, path, identities, layout: layoutOfItems(place.layout), rivals: [] };
         patched = patch({ stored: patched, seen: seen[partner] }, item, inner);
         isChanged ||= patched !== stored[origin];
       }
@@ -182,19 +196,51 @@ function pairEdits(edits: Pairs, items: Items, place: Place): void {
       if (ones.length > 1 || others.length > 1) checkUnaltered(items, ones, place);
       return true;
     });
-  } else if (place.layout !== "set") {
-    const { oldLeft, newLeft } = edits;
-    const hasParts = (item: string | undefined) => isObject(item) || isArray(item);
-    if (oldLeft.length === newLeft.length && oldLeft.every((index, at) => index === newLeft[at])) edits.byPosition();
-    else if (newLeft.some((index) => hasParts(edited[index]))) {
-      checkUnaltered(
-        items,
-        oldLeft.filter((index) => hasParts(seen[index])),
-        place,
+  } else if (place.layout !== "set") pairWithoutIds(edits, items, place);
+  checkRemovals(items, edits.oldLeft, place);
+}
+
+/** By the application's objects, then by the values of fields, and last by position. */
+function pairWithoutIds(edits: Pairs, items: Items, place: Place): void {
+  const { stored, seen, edited, origins } = items;
+  const hasParts = (item: string | undefined) => isObject(item) || isArray(item);
+  const hidesParts = (index: number) => {
+    const original = stored[origins.partners[index] ?? -1];
+    return original !== undefined && !isContainedIn(original, place.keepDigits(seen[index] as string));
+  };
+  const isAligned = () =>
+    edits.oldLeft.length === edits.newLeft.length && edits.oldLeft.every((index, at) => index === edits.newLeft[at]);
+  const [oldObjects, newObjects] = place.identities.map((identities) => identities?.items);
+  const hasObjects = oldObjects !== undefined && newObjects !== undefined;
+  // A removal beside a change is refused by all clients alike, if a wrong guess would lose something.
+  if (edits.newLeft.length > 0 && (edits.oldLeft.length <= edits.newLeft.length || !edits.oldLeft.some(hidesParts))) {
+    if (hasObjects) {
+      edits.byKey(
+        (index) => (hasParts(seen[index]) ? oldObjects[index] : undefined),
+        (index) => newObjects[index],
       );
     }
+    const isSingleChange = !hasObjects && edits.oldLeft.length === 1 && isAligned();
+    if (!isSingleChange && edits.newLeft.length > 0 && edits.oldLeft.some((index) => isObject(seen[index]))) {
+      const marksIn = (item: string) =>
+        isObject(item) ? marksOf(Array.from(fieldsOf(item), ([name, value]) => [name, normalForm(value)])) : [];
+      edits.byMarks(seen.map(marksIn), edited.map(marksIn));
+    }
   }
-  checkRemovals(items, edits.oldLeft, place);
+  if (isAligned()) {
+    // Another object in an item's place may be a changed copy of it, or a new item.
+    const isReplaced = (index: number) => hasObjects && isObject(seen[index]) && isObject(edited[index]);
+    if (edits.oldLeft.some((index) => isReplaced(index) && hidesParts(index))) throw unclearEdit(place);
+    edits.byKey(Number, (index) => (isReplaced(index) ? undefined : index));
+  } else if (edits.newLeft.some((index) => hasParts(edited[index]))) {
+    const candidates = edits.oldLeft.filter((index) => hasParts(seen[index]));
+    checkUnaltered(items, candidates, place);
+  }
+}
+
+function identitiesAt(place: Place, seenStep: string | number, editedStep: string | number): Place["identities"] {
+  const [seen, edited] = place.identities;
+  return [seen?.parts?.get(seenStep), edited?.parts?.get(editedStep)];
 }
 
 /** These seen items may have become any of several edited ones. That is harmless if they hide nothing. */

@@ -8,7 +8,7 @@ import { RefusedError } from "./errors.js";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import type { Layout } from "./layout.js";
 import { Digits, hasLongInteger } from "./numbers.js";
-import { patch } from "./patch.js";
+import { patch, type Place } from "./patch.js";
 import { type Doubts, readBack } from "./read-back.js";
 import { type Context, contextOf } from "./values.js";
 
@@ -51,7 +51,7 @@ export class Base {
     );
   }
 
-  save<T>(edited: string, codec: Codec<T>, layout: Layout): Save {
+  save<T>(edited: string, codec: Codec<T>, layout: Layout, identities: Place["identities"] = []): Save {
     const { context, documents } = this;
     const digits = isJsonCodec(codec) ? new Digits(documents) : undefined;
     const keepDigits = (json: string) => digits?.restore(json) ?? json;
@@ -73,7 +73,7 @@ export class Base {
     const rivals = others.map((other) => ({ stored: other.trim(), seen: roundTrip(other, codec).trim() }));
     const shown = { stored: stored.trim(), seen: seen.trim() };
     const write = (doubts: Doubts) =>
-      patch(shown, edited.trim(), { path: [], layout, rivals, keepDigits, doubts }) ?? stored;
+      patch(shown, edited.trim(), { path: [], layout, rivals, keepDigits, doubts, identities }) ?? stored;
     return { ...save, from, to: readBack(write, edited, (document) => roundTrip(document, codec)) };
   }
 }

@@ -55,6 +55,24 @@ test("a kept item never becomes another item", async () => {
   assert.deepEqual([b.n, l[2].n], ["b", "jam"]);
 });
 
+test("a new or moved item takes nothing from the item that was in its place", async () => {
+  const rows = json((value: Any) => ({ l: value.l.map(({ n, done = false }: Any) => ({ n, done })) }));
+  async function saved(edit: (list: Any[]) => unknown, stored = '{"l":[{"n":"a","x":1},{"n":"b","x":2}]}') {
+    const { document, sent, merge } = open(stored, rows);
+    await merge(stored);
+    edit(document.value.l);
+    await document.save();
+    return JSON.stringify(JSON.parse(sent[1]?.operation ?? "").to.l);
+  }
+  const replace = (list: Any[]) => list.splice(1, 1, { n: "new", done: false });
+  await assert.rejects(saved(replace), { reason: "UNCLEAR_EDIT" });
+  assert.equal(await saved(replace, '{"l":[{"n":"a"},{"n":"b"}]}'), '[{"n":"a"},{"n":"new","done":false}]');
+  const rename = (list: Any[]) => list.reverse().map((row) => Object.assign(row, { n: `${row.n}!` }));
+  assert.equal(await saved(rename), '[{"n":"b!","x":2},{"n":"a!","x":1}]');
+  const copy = (list: Any[]) => list.splice(1, 1, { ...list[1], done: true });
+  assert.equal(await saved(copy), '[{"n":"a","x":1},{"n":"b","x":2,"done":true}]');
+});
+
 test("frozen and shared objects are replaced, and not changed", async () => {
   const defaults = { look: { size: 1 } };
   const { document, merge } = open(

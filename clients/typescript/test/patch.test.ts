@@ -145,6 +145,15 @@ test("only the changed leaves of an object that the type filled in are written",
   }
 });
 
+test("changed items are told apart by a value that no other item has", () => {
+  const rows = listOf((items) => items.map(({ n }) => ({ n, done: false })));
+  const tick = (row: Any) => Object.assign(row, { done: true });
+  const reversed = saved('{"l":[{"n":"a","x":1},{"n":"b","x":2}]}', ({ l }) => l.reverse().map(tick), rows);
+  assert.equal(reversed, '{"l":[{"n":"b","x":2,"done":true},{"n":"a","x":1,"done":true}]}');
+  const longer = saved('{"l":[{"n":"a"},{"n":"b"}]}', ({ l }) => [tick(l[0]), l.push({ n: "c" })], rows);
+  assert.equal(longer, '{"l":[{"n":"a","done":true},{"n":"b"},{"n":"c"}]}');
+});
+
 const typed = (shape: z.ZodRawShape) => json(z.object(shape).parse);
 const NOT_READ_BACK = { reason: "UNCLEAR_EDIT", message: /would not be read back/ };
 
