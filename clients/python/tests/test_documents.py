@@ -239,7 +239,7 @@ def test_a_filled_in_object_stores_only_what_it_needs(model: type) -> None:
 
 
 @typed
-def test_a_removal_with_a_change_needs_ids_only_if_the_type_loses_something(model: type) -> None:
+def test_a_removal_with_a_change_is_unclear_only_if_nothing_tells_the_items_apart(model: type) -> None:
     lossless = '{"items":[{"id":1,"name":"","at":null},{"id":2,"name":"","at":null}]}'
     lossy = '{"items":[{"id":1,"shop":"x"},{"id":2,"shop":"y"}]}'
     for stored, layout, expected in (
@@ -253,6 +253,7 @@ def test_a_removal_with_a_change_needs_ids_only_if_the_type_loses_something(mode
         assert store.to == expected
     unclear, store = opened(lossy, model)
     unclear.value = document.value
+    unclear.value.items[0].id = 3
     with pytest.raises(rejoin.RefusedError, match=r"value\['items'\].*byId.*UNCLEAR_EDIT"):
         save(unclear)
     assert not store.saves
@@ -440,3 +441,70 @@ def test_a_models_aliases_and_computed_fields_are_respected() -> None:
     document.value.first_name = "Ben"
     save(document)
     assert store.to == '{"firstName":"Ben","born":"2000-01-01T00:00:00.000Z"}'
+
+
+class Row(pydantic.BaseModel):
+    name: str
+    done: bool = False
+
+
+class Rows(pydantic.BaseModel):
+    rows: list[Row] = []
+    groups: "list[Rows]" = []
+
+
+ROWS = '{"rows":[{"name":"a","x":1},{"name":"b","x":2},{"name":"c","x":3}]}'
+
+
+@pytest.mark.parametrize("model", [None, Rows])
+@pytest.mark.parametrize(
+    ("merged", "place"),
+    [([{"name": "a"}, {"name": "n"}, {"name": "b", "done": True}], 2), ([{"name": "a"}, {"name": "jam"}], None)],
+)
+def test_a_kept_item_never_becomes_another(model: Any, merged: list[Any], place: int | None) -> None:
+    document, store = opened('{"rows":[{"name":"a"},{"name":"b"}]}', model)
+    rows = document.value.rows if model else document.value["rows"]
+    kept = rows[1]
+    store.merged = json.dumps({"rows": merged})
+    save(document)
+    assert next((index for index, row in enumerate(rows) if row is kept), None) == place
+
+
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_a_new_item_inherits_no_hidden_fields(count: int, is_nested: bool) -> None:
+    document, store = opened(f'{{"groups":[{ROWS}]}}' if is_nested else ROWS, Rows)
+    rows = (document.value.groups[0] if is_nested else document.value).rows
+    rows[-count:] = [Row(name=f"new {number}") for number in range(count)]
+    with pytest.raises(rejoin.RefusedError, match="UNCLEAR_EDIT"):
+        save(document)
+    assert not store.saves
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+def test_moved_and_changed_items_keep_their_own_hidden_fields(is_copy: bool) -> None:
+    document, store = opened(ROWS, Rows)
+    value = copy.deepcopy(document.value) if is_copy else document.value
+    value.rows.reverse()
+    for row in value.rows:
+        row.done = True
+    asyncio.run(document.save_copy(value) if is_copy else document.save())
+    assert json.loads(store.to)["rows"] == [row | {"done": True} for row in json.loads(ROWS)["rows"][::-1]]
+
+
+def test_one_save_changes_an_item_and_appends_another() -> None:
+    document, store = opened('{"rows":[{"name":"a"},{"name":"b"}]}', Rows)
+    document.value.rows[0].done = True
+    document.value.rows.append(Row(name="c"))
+    save(document)
+    assert store.to == '{"rows":[{"name":"a","done":true},{"name":"b"},{"name":"c","done":false}]}'
+
+
+def test_removing_one_of_two_items_that_only_look_equal_is_unclear() -> None:
+    document, store = opened('{"rows":[{"name":"a","x":1},{"name":"a","x":2}]}', Rows)
+    del document.value.rows[0]
+    with pytest.raises(rejoin.RefusedError, match="look equal"):
+        save(document)
+    document.value.rows.clear()
+    save(document)
+    assert store.to == '{"rows":[]}'

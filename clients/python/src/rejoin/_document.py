@@ -122,7 +122,7 @@ class Document(Generic[T]):
         """
         request_fields(options, WriteOptions)
         async with self._turn:
-            draft = self._draft.with_changes(self._codec.encode(copy), self._layout)
+            draft = self._draft.with_changes(copy, self._layout, is_copy=True)
             self._value = copy
             applied = await self._store_draft(draft, options, settles=False, omit_value=True)
             self._go_on_from(applied.context, [draft.text])
@@ -148,14 +148,14 @@ class Document(Generic[T]):
         """
         draft = None
         if self._value is not _UNSET:
-            draft = self._draft.with_changes(self._codec.encode(self._value), self._layout).text
+            draft = self._draft.with_changes(self._value, self._layout).text
         return Dump(self._store.name, self._key, self._layout, self._base, self._defaults, draft, self._pending).write()
 
     async def _save(self, options: WriteOptions, *, settles: bool) -> None:
         request_fields(options, WriteOptions)
         async with self._turn:
-            edited = self._codec.encode(self.value)
-            draft, mark = self._draft.with_changes(edited, self._layout), _mark(edited)
+            draft = self._draft.with_changes(self.value, self._layout)
+            mark = _mark(self._value if draft.seen is None else draft.seen)
             applied = await self._store_draft(draft, options, settles=settles, omit_value=False)
             # The save is stored, so what follows must not fail it.
             with contextlib.suppress(RejoinError):
@@ -248,7 +248,7 @@ class Document(Generic[T]):
             self._value, self._draft = _UNSET, Draft(self._codec, _EMPTY, {})
             return None
         defaults = self._codec.encode(self._value)
-        self._draft = Draft.new(self._codec, write_exact(plain(defaults)), defaults)
+        self._draft = Draft.new(self._codec, write_exact(plain(defaults)), defaults, self._value)
         return self._draft.text if defaults else None
 
     def _show_value(self, document: bytes) -> None:
@@ -261,7 +261,7 @@ class Document(Generic[T]):
             if seen != expected:
                 value = Refresh(separates=True).value(value, decode(document), self._layout)
                 seen = encode(value)
-        self._value, self._draft = value, Draft.new(self._codec, document, seen)
+        self._value, self._draft = value, Draft.new(self._codec, document, seen, value)
 
     def _go_on_from(self, context: bytes, documents: Sequence[bytes]) -> None:
         self.siblings = self._decode_siblings(documents)

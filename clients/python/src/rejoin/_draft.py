@@ -8,13 +8,14 @@ from __future__ import annotations
 import functools
 import json
 import operator
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from rejoin._codecs import UNTYPED, Codec
 from rejoin._exact_json import Json, read_exact, write_exact
 from rejoin._layout import Layout
 from rejoin._patch import Patch, Path
+from rejoin._records import Objects, find_objects
 
 
 @dataclass(frozen=True)
@@ -24,29 +25,35 @@ class Draft:
     codec: Codec[Any]
     text: bytes
     seen: Json
+    objects: Objects = field(default_factory=dict)
+    """Those behind `seen`."""
 
     @classmethod
-    def new(cls, codec: Codec[Any], text: bytes, encoded: Json) -> Draft:
+    def new(cls, codec: Codec[Any], text: bytes, encoded: Json, value: Any = None) -> Draft:
+        """`value` is what `encoded` was made of, if the application goes on changing it in place."""
         # An untyped value is its own tree, which the application goes on changing. The text says as much.
-        return cls(codec, text, None if codec is UNTYPED else encoded)
+        return cls(codec, text, None) if codec is UNTYPED else cls(codec, text, encoded, find_objects(value, encoded))
 
-    def with_changes(self, edited: Json, layout: Layout) -> Draft:
+    def with_changes(self, value: Any, layout: Layout, *, is_copy: bool = False) -> Draft:
+        edited = self.codec.encode(value)
+        draft = Draft.new(self.codec, self.text, edited, None if is_copy else value)
+        objects = self.objects | draft.objects
         stored = read_exact(self.text)
         seen = json.loads(self.text) if self.seen is None else self.seen
 
         def written(patch: Patch) -> bytes:
             return write_exact(patch.value(stored, seen, edited, layout))
 
-        text = written(patch := Patch(keeps_items=self.codec is UNTYPED))
+        text = written(patch := Patch(self.codec is UNTYPED, objects))
         if patch.filled_in:
             # The default of a whole object, such as `{"a": 1}` for a dict, is gone once a part of it is stored.
-            partial, whole = self._shown(text), self._shown(written(Patch(False, set(patch.filled_in))))
+            partial, whole = self._shown(text), self._shown(written(Patch(False, objects, set(patch.filled_in))))
             if lost := {path for path in patch.filled_in if _at(partial, path) != _at(whole, path)}:
-                text = written(Patch(False, lost))
+                text = written(Patch(False, objects, lost))
         # Neither dataclasses nor models check an assignment, and a document that does not fit could not be opened.
         if self.codec is not UNTYPED:
             self.codec.decode(text)
-        return Draft.new(self.codec, text, edited)
+        return replace(draft, text=text)
 
     def _shown(self, text: bytes) -> Json:
         try:

@@ -3,8 +3,8 @@
 Invariant: an item has one partner at most, and the time grows only linearly with the lists.
 """
 
-from collections import defaultdict, deque
-from collections.abc import Callable, Hashable, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Any
 
 from rejoin._exact_json import differing
@@ -38,8 +38,36 @@ class Pairing:
                 waiting[found].append(index)
         self.add({index: olds.popleft() for index in self.new_left if (olds := waiting.get(key(self._new[index])))})
 
+    def by_fields(self, key: Callable[[Any], Hashable]) -> dict[int, int]:
+        """The remaining items that share a field's value with each other, and with no third item."""
+        if not (self.old_left and self.new_left):
+            return {}
+        olds, news = _owners(self._old, key), _owners(self._new, key)
+        old_left, new_left = set(self.old_left), set(self.new_left)
+        votes = {(new, old) for mark, new in news.items() if new in new_left and (old := olds.get(mark)) in old_left}
+        new_votes, old_votes = Counter(new for new, _ in votes), Counter(old for _, old in votes)
+        return {new: old for new, old in votes if old is not None and new_votes[new] == old_votes[old] == 1}
+
     def add(self, sources: dict[int, int]) -> None:
         self.sources |= sources
         taken = set(sources.values())
         self.old_left = [index for index in self.old_left if index not in taken]
         self.new_left = [index for index in self.new_left if index not in sources]
+
+
+def _owners(items: Sequence[Any], key: Callable[[Any], Hashable]) -> dict[Hashable, int | None]:
+    """The index of the item that has each value of a field. None if several have it."""
+    owners: dict[Hashable, int | None] = {}
+    for index, item in enumerate(items):
+        for mark in _marks(item, key):
+            owners[mark] = None if mark in owners else index
+    return owners
+
+
+def _marks(item: Any, key: Callable[[Any], Hashable]) -> Iterator[Hashable]:
+    """Leaves out flags and empty values, which unrelated items often share."""
+    for name, value in item.items() if isinstance(item, dict) else ():
+        if type(value) in (int, float) or (value and type(value) is str):
+            yield name, value
+        elif value is not None and type(value) is not bool and value not in ("", [], {}):
+            yield name, key(value), None

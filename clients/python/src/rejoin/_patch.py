@@ -18,6 +18,7 @@ from rejoin._exact_json import Json, differing, fingerprint, plain
 from rejoin._layout import Layout
 from rejoin._origins import find_origins, is_in_place
 from rejoin._pairing import Pairing
+from rejoin._records import Objects
 
 Path = tuple[str | int, ...]
 
@@ -30,6 +31,8 @@ class Patch:
 
     keeps_items: bool
     """Whether the type is known to show every stored item in its place."""
+    objects: Objects
+    """Those behind `seen` and `edited`, as far as they are known."""
     written_whole: Collection[Path] = ()
     """Those of `filled_in` that are to be stored with their defaults."""
     filled_in: list[Path] = field(default_factory=list)
@@ -45,7 +48,7 @@ class Patch:
         elif isinstance(edited, dict) and isinstance(stored, dict) and seen is _ABSENT:
             return self._object(stored, {}, edited, layout, path)
         elif isinstance(edited, list | tuple) and isinstance(stored, list) and isinstance(seen, list):
-            return self._array(stored, seen, list(edited), layout, path)
+            return self._array(stored, seen, edited, layout, path)
         written = plain(edited)
         return stored if seen == written and _key(seen) == _key(written) else written
 
@@ -66,16 +69,29 @@ class Patch:
                 result[name] = item
         return result
 
-    def _array(self, stored: list[Json], seen: list[Json], edited: list[Json], layout: Layout, path: Path) -> Json:
+    def _array(self, stored: list[Json], seen: list[Json], edited: Sequence[Json], layout: Layout, path: Path) -> Json:
         pairing = Pairing(seen, edited)
         olds, news = pairing.old_left, pairing.new_left
+        may_be_changed = layout.id_field is None and not layout.is_set
+        shown, held = self.objects.get(id(seen)), self.objects.get(id(edited))
+        if may_be_changed and shown and held:
+            pairing.add({index: index for index in set(olds).intersection(news) if shown[index] is held[index]})
+        touched = {index for index in pairing.sources if fingerprint(seen[index]) != fingerprint(edited[index])}
         pairing.match(fingerprint)
         pairing.match(_key)
-        untouched = set(pairing.sources)
+        untouched = pairing.sources.keys() - touched
         if layout.id_field is not None:
             pairing.match(lambda item: _id(item, layout))
-        elif not layout.is_set and pairing.old_left == pairing.new_left:
-            pairing.add({index: index for index in pairing.new_left})
+        elif may_be_changed and shown and held:
+            # An object that was shown is no other item, whatever it shares with one.
+            known = set(map(id, shown)) if pairing.new_left else set()
+            pairs = pairing.by_fields(_key).items()
+            pairing.add({new: old for new, old in pairs if held[new] is shown[old] or id(held[new]) not in known})
+        elif may_be_changed:
+            if len(olds) > 1 or olds != news:
+                pairing.add(pairing.by_fields(_key))
+            if pairing.old_left == pairing.new_left:
+                pairing.add({index: index for index in pairing.new_left})
         sources = pairing.sources
         order = [sources[index] for index in news if index in sources]
         is_reordered = order != sorted(order)
@@ -94,11 +110,19 @@ class Patch:
             return stored[index if origins is None else origins[index]]
 
         # An item that is left over on each side may be one that was changed, and would lose what the type lacks.
-        may_be_changed = layout.id_field is None and not layout.is_set
         if may_be_changed and any(isinstance(edited[index], dict | list | tuple) for index in pairing.new_left):
             for index in pairing.old_left:
                 if isinstance(seen[index], dict | list) and not _is_intact(stored_at(index), seen[index]):
                     raise _unclear(path, "which items were changed, and which were removed or added")
+
+        if pairing.old_left and not self.keeps_items:
+            gone = {fingerprint(seen[index]): stored_at(index) for index in pairing.old_left}
+            removed = set(pairing.old_left)
+            twins = [(index, gone[mark]) for index, mark in enumerate(map(fingerprint, seen)) if mark in gone]
+            staying = {fingerprint(seen[index]) for index, _ in twins if index not in removed}
+            for index, twin in twins:
+                if fingerprint(seen[index]) in staying and origin(index) is not None and stored_at(index) != twin:
+                    raise _unclear(path, "which of the items that look equal was removed")
 
         def item(index: int) -> Json:
             if index not in sources:
@@ -156,9 +180,9 @@ def _id(item: Json, layout: Layout) -> Hashable | None:
 
 
 def _is_intact(stored: Json, seen: Json) -> bool:
-    """Whether the type shows a value as it is stored."""
+    """Whether the type shows all of a value as it is stored. It may add to it."""
     if isinstance(stored, dict) and isinstance(seen, dict):
-        return stored.keys() == seen.keys() and all(_is_intact(item, seen[name]) for name, item in stored.items())
+        return stored.keys() <= seen.keys() and all(_is_intact(item, seen[name]) for name, item in stored.items())
     if isinstance(stored, list) and isinstance(seen, list):
         return len(stored) == len(seen) and all(map(_is_intact, stored, seen))
     if isinstance(stored, bytes) and isinstance(seen, int | float):

@@ -1,13 +1,11 @@
 """Moves a new version of a document into the objects that the application already holds.
 
 Invariant: a dict, list, set, dataclass or model that is still part of the document stays the same object, unless it is
-frozen.
+frozen. An item of a list is taken for a new one unless an id or its content shows which one it was.
 """
 
 from __future__ import annotations
 
-import dataclasses
-import functools
 import itertools
 from collections.abc import Hashable
 from typing import Any
@@ -15,10 +13,7 @@ from typing import Any
 from rejoin._exact_json import differing, fingerprint, unequal
 from rejoin._layout import Layout
 from rejoin._pairing import Pairing
-
-_SCALARS = frozenset({str, int, float, bool, type(None)})
-# Programs have far fewer types, unless they make them as they run.
-_TYPES_MAX = 1024
+from rejoin._records import SCALARS, Record, record_of
 
 
 class Refresh:
@@ -34,7 +29,7 @@ class Refresh:
 
     def value(self, old: Any, new: Any, layout: Layout) -> Any:
         """Returns `old` with the content of `new`, or else `new`."""
-        if type(new) in _SCALARS or not isinstance(old, type(new)) or id(old) in self._visited:
+        if type(new) in SCALARS or not isinstance(old, type(new)) or id(old) in self._visited:
             return new
         if self._separates:
             self._visited.add(id(old))
@@ -45,7 +40,7 @@ class Refresh:
         elif isinstance(new, set):
             old.clear()
             old.update(new)
-        elif type(old) is type(new) and (record := _record(type(new))) and not record.is_frozen:  # type: ignore[arg-type]
+        elif type(old) is type(new) and (record := record_of(type(new))) and not record.is_frozen:  # type: ignore[arg-type]
             self._record(old, new, record, layout)
         else:
             return new
@@ -72,13 +67,9 @@ class Refresh:
             name = _attribute(new[0], layout.id_field) if new else None
             pairing.match(lambda item: _key(item[name]) if isinstance(item, dict) and name in item else None)
         pairing.match(_key)
-        sources |= pairing.sources
         if layout.id_field is None and not layout.is_set:
-            free = set(pairing.old_left)
-            for index in pairing.new_left:
-                if (source := sources.get(index - 1, index - 1) + 1) in free:
-                    sources[index] = source
-                    free.remove(source)
+            pairing.add(pairing.by_fields(_key))
+        sources |= pairing.sources
         item_layout = layout.items
         items = [self.value(old[sources[i]], new[i], item_layout) if i in sources else new[i] for i in news]
         if len(old) == len(new):
@@ -88,45 +79,22 @@ class Refresh:
             start = (news or olds)[0]
             old[start : start + len(olds)] = items
 
-    def _record(self, old: Any, new: Any, record: _Record, layout: Layout) -> None:
+    def _record(self, old: Any, new: Any, record: Record, layout: Layout) -> None:
         for name, stored_name in record.names.items():
-            if type(item := getattr(new, name, None)) not in _SCALARS:
+            if type(item := getattr(new, name, None)) not in SCALARS:
                 item = self.value(getattr(old, name, None), item, layout.field(stored_name))
             # A model's own `__setattr__` would validate a half-changed object, or refuse a frozen field.
             object.__setattr__(old, name, item)
 
 
-@dataclasses.dataclass(frozen=True)
-class _Record:
-    """A dataclass or a pydantic model."""
-
-    names: dict[str, str]
-    """The name in the document for each attribute."""
-    is_frozen: bool
-
-
-@functools.lru_cache(_TYPES_MAX)
-def _record(kind: Any) -> _Record | None:
-    if hasattr(kind, "model_fields"):
-        names = {name: field.serialization_alias or name for name, field in kind.model_fields.items()}
-        names["__pydantic_fields_set__"] = ""
-        if kind.model_config.get("extra") == "allow":
-            names["__pydantic_extra__"] = ""
-        return _Record(names, kind.model_config.get("frozen", False))
-    if hasattr(kind, "__dataclass_params__"):
-        names = {field.name: field.name for field in dataclasses.fields(kind)}
-        return _Record(names, kind.__dataclass_params__.frozen)
-    return None
-
-
 def _is_json(items: list[Any]) -> bool:
     """A guess that only affects speed: comparing records costs more than visiting them."""
-    return not items or type(items[0]) in _SCALARS or isinstance(items[0], dict | list)
+    return not items or type(items[0]) in SCALARS or isinstance(items[0], dict | list)
 
 
 def _contents(items: list[Any]) -> list[Any]:
     """Has the attributes of each record in its place, which native code can compare."""
-    records = list(map(_record, set(map(type, items))))
+    records = list(map(record_of, set(map(type, items))))
     if not any(records):
         return items
     if all(records) and all(map(hasattr, items, itertools.repeat("__dict__"))):
@@ -135,7 +103,7 @@ def _contents(items: list[Any]) -> list[Any]:
 
 
 def _content(item: Any) -> Any:
-    record = _record(type(item))  # type: ignore[arg-type]
+    record = record_of(type(item))  # type: ignore[arg-type]
     return {name: getattr(item, name, None) for name in record.names} if record else item
 
 
@@ -144,7 +112,7 @@ def _others(indexes: list[int], length: int) -> list[int]:
 
 
 def _attribute(item: Any, stored_name: str) -> str:
-    record = _record(type(item))  # type: ignore[arg-type]
+    record = record_of(type(item))  # type: ignore[arg-type]
     return (
         next((name for name, stored in record.names.items() if stored == stored_name), stored_name)
         if record

@@ -1,0 +1,68 @@
+"""Looks into the dataclasses and pydantic models of the application."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from typing import Any
+
+from rejoin._exact_json import Json
+
+SCALARS = frozenset({str, int, float, bool, type(None)})
+# Programs have far fewer types, unless they make them as they run.
+_TYPES_MAX = 1024
+
+# The application's objects behind the lists of a tree, by the `id` of each list.
+Objects = dict[int, list[Any]]
+
+
+@dataclasses.dataclass(frozen=True)
+class Record:
+    """A dataclass or a pydantic model."""
+
+    names: dict[str, str]
+    """The name in the document for each attribute."""
+    is_frozen: bool
+
+
+@functools.lru_cache(_TYPES_MAX)
+def record_of(kind: Any) -> Record | None:
+    if hasattr(kind, "model_fields"):
+        names = {name: field.serialization_alias or name for name, field in kind.model_fields.items()}
+        names["__pydantic_fields_set__"] = ""
+        if kind.model_config.get("extra") == "allow":
+            names["__pydantic_extra__"] = ""
+        return Record(names, kind.model_config.get("frozen", False))
+    if hasattr(kind, "__dataclass_params__"):
+        names = {field.name: field.name for field in dataclasses.fields(kind)}
+        return Record(names, kind.__dataclass_params__.frozen)
+    return None
+
+
+def find_objects(value: Any, tree: Json) -> Objects:
+    """Covers the lists whose items can be changed in place. `tree` is `value` as its type writes it."""
+    found: Objects = {}
+    waiting = [(value, tree)]
+    while waiting:
+        value, tree = waiting.pop()
+        if isinstance(tree, list) and isinstance(value, list | tuple) and len(value) == len(tree):
+            if all(map(_is_mutable, set(map(type, value)))):
+                found[id(tree)] = list(value)
+            if _is_nested(tree):
+                waiting += zip(value, tree, strict=True)
+        elif isinstance(tree, dict) and (record := record_of(type(value))):  # type: ignore[arg-type]
+            waiting += [(getattr(value, name), tree[stored]) for name, stored in record.names.items() if stored in tree]
+        elif isinstance(tree, dict) and isinstance(value, dict) and len(value) == len(tree):
+            parts = list(tree.values())
+            if _is_nested(parts) or list in map(type, parts):
+                waiting += zip(value.values(), parts, strict=True)
+    return found
+
+
+def _is_mutable(kind: Any) -> bool:
+    return not record.is_frozen if (record := record_of(kind)) else issubclass(kind, dict)
+
+
+def _is_nested(items: list[Json]) -> bool:
+    """Judges by the first item, which spares long lists of flat records a visit."""
+    return bool(items) and isinstance(items[0], dict) and not SCALARS.issuperset(map(type, items[0].values()))
