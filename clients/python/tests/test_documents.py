@@ -9,7 +9,7 @@ from collections import OrderedDict
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
 import pydantic
@@ -508,3 +508,40 @@ def test_removing_one_of_two_items_that_only_look_equal_is_unclear() -> None:
     document.value.rows.clear()
     save(document)
     assert store.to == '{"rows":[]}'
+
+
+class Respelled(pydantic.BaseModel, populate_by_name=True):
+    slots: dict[datetime, str] = {}
+    rows: dict[UUID, Row] = {}
+    font_size: int = pydantic.Field(1, alias="fontSize")
+    line_height: int = 1
+    tags: set[Annotated[str, pydantic.StringConstraints(to_lower=True)]] = set()
+    codes: dict[Annotated[str, pydantic.AfterValidator(lambda code: code[:2])], int] = {}
+
+
+def test_an_edit_takes_effect_on_a_name_that_the_type_respells() -> None:
+    key = "AAAAAAAA-AAAA-4AAA-8AAA-AAAAAAAAAAAA"
+    stored = {"slots": {"2027-01-01T09:00:00.000Z": "anna"}, "rows": {key: {"name": "a", "x": 1}}, "font_size": 3}
+    document, store = opened(json.dumps(stored), Respelled)
+    document.value.slots.clear()
+    document.value.rows[UUID(key)].done = True
+    document.value.font_size = 5
+    save(document)
+    assert json.loads(store.to) == {"slots": {}, "rows": {key: {"name": "a", "x": 1, "done": True}}, "font_size": 5}
+
+
+def test_an_unknown_field_with_a_similar_name_stays() -> None:
+    document, store = opened('{"lineHeight":3}', Respelled)
+    document.value.line_height = 5
+    save(document)
+    assert store.to == '{"lineHeight":3,"line_height":5}'
+
+
+@pytest.mark.parametrize("stored", ['{"tags":["Red","red","blue"]}', '{"codes":{"en-GB":1}}'])
+def test_a_removal_that_would_have_no_effect_is_refused(stored: str) -> None:
+    document, store = opened(stored, Respelled)
+    document.value.tags.discard("red")
+    document.value.codes.clear()
+    with pytest.raises(rejoin.RefusedError, match=r"no effect.*UNCLEAR_EDIT"):
+        save(document)
+    assert not store.saves

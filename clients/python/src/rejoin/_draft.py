@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import functools
 import json
-import operator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from rejoin._codecs import UNTYPED, Codec
 from rejoin._exact_json import Json, read_exact, write_exact
 from rejoin._layout import Layout
-from rejoin._patch import Patch, Path
+from rejoin._patch import Patch, at
 from rejoin._records import Objects, find_objects
 
 
@@ -44,26 +43,24 @@ class Draft:
         def written(patch: Patch) -> bytes:
             return write_exact(patch.value(stored, seen, edited, layout))
 
-        text = written(patch := Patch(self.codec is UNTYPED, objects))
-        if patch.filled_in:
-            # The default of a whole object, such as `{"a": 1}` for a dict, is gone once a part of it is stored.
-            partial, whole = self._shown(text), self._shown(written(Patch(False, objects, set(patch.filled_in))))
-            if lost := {path for path in patch.filled_in if _at(partial, path) != _at(whole, path)}:
-                text = written(Patch(False, objects, lost))
-        # Neither dataclasses nor models check an assignment, and a document that does not fit could not be opened.
-        if self.codec is not UNTYPED:
-            self.codec.decode(text)
-        return replace(draft, text=text)
+        if self.codec is UNTYPED:
+            return replace(draft, text=written(Patch(True, objects)))
+        for respells in (True, False):
+            text = written(patch := Patch(False, objects, (), respells))
+            if filled_in := set(patch.filled_in):
+                # The default of a whole object, such as `{"a": 1}` for a dict, is gone once a part of it is stored.
+                partial, whole = self._shown(text), self._shown(written(Patch(False, objects, filled_in, respells)))
+                if lost := {path for path in filled_in if at(partial, path) != at(whole, path)}:
+                    text = written(patch := Patch(False, objects, lost, respells))
+            # Neither dataclasses nor models check an assignment, and a document that does not fit could not be opened.
+            result = self.codec.decode(text)
+            if not (refusal := patch.lost_change(functools.partial(self.codec.encode, result))):
+                return replace(draft, text=text)
+        assert refusal is not None
+        raise refusal
 
     def _shown(self, text: bytes) -> Json:
         try:
             return self.codec.encode(self.codec.decode(text))
         except ValueError:
             return None
-
-
-def _at(tree: Json, path: Path) -> Json:
-    try:
-        return functools.reduce(operator.getitem, path, tree)
-    except (LookupError, TypeError):
-        return None

@@ -5,6 +5,7 @@ Invariant: where two stored items could be meant and the choice matters, neither
 
 import contextlib
 import itertools
+import re
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from datetime import datetime
@@ -81,6 +82,12 @@ def _leaves(value: Json, path: tuple[str | int, ...]) -> Iterator[_Leaf]:
             yield from _leaves(item, (*path, index))
     else:
         yield path, _meaning(value)
+
+
+def spelling_free(name: str) -> Hashable:
+    """What remains of a field's name, whatever its case and separators, or the spelling of its number or time."""
+    meaning: Hashable = _meaning(name)
+    return re.sub(r"[-_\s]", "", name).casefold() if isinstance(meaning, str) else meaning
 
 
 def _meaning(value: Json) -> Json:

@@ -7,16 +7,18 @@ Invariant: wherever `seen` equals `edited`, the result has what is stored.
 
 from __future__ import annotations
 
+import functools
 import json
-from collections import defaultdict
-from collections.abc import Collection, Hashable, Sequence
+import operator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 
 from rejoin._errors import RefusedError
 from rejoin._exact_json import Json, differing, fingerprint, plain
 from rejoin._layout import Layout
-from rejoin._origins import find_origins, is_in_place
+from rejoin._origins import find_origins, is_in_place, spelling_free
 from rejoin._pairing import Pairing
 from rejoin._records import Objects
 
@@ -35,8 +37,25 @@ class Patch:
     """Those behind `seen` and `edited`, as far as they are known."""
     written_whole: Collection[Path] = ()
     """Those of `filled_in` that are to be stored with their defaults."""
+    respells: bool = True
+    """Whether a name that is not stored may stand for one that is stored in another spelling."""
     filled_in: list[Path] = field(default_factory=list)
     """The changed objects that only the type had supplied."""
+    _doubts: list[tuple[Path, Callable[[Json], bool]]] = field(default_factory=list)
+    """The places where a change may have no effect, each with a test of what the type then shows there."""
+    _untouched: dict[Path, dict[str, Json]] = field(default_factory=dict)
+    """The stored fields by which a changed item is recognised: a type that sorts may show another in its place."""
+
+    def lost_change(self, read_back: Callable[[], Json]) -> RefusedError | None:
+        """`read_back` gives the result as the type shows it, and is called only if a change is in doubt."""
+        shown = read_back() if self._doubts else None
+        for path, is_lost in self._doubts:
+            items = [path[:length] for length in range(len(path) + 1) if path[:length] in self._untouched]
+            fields = (((*item, name), kept) for item in items for name, kept in self._untouched[item].items())
+            if all(at(shown, place) == kept for place, kept in fields) and is_lost(at(shown, path)):
+                cause = f"the change in {_place(path)} would have no effect, since the type respells what is stored"
+                return RefusedError(f"{cause}; make it in a document that is opened without a type", "UNCLEAR_EDIT")
+        return None
 
     def value(self, stored: Json, seen: Json, edited: Json, layout: Layout, path: Path = ()) -> Json:
         if isinstance(edited, dict) and isinstance(seen, dict):
@@ -55,18 +74,43 @@ class Patch:
     def _object(self, stored: Json, seen: Json, edited: Json, layout: Layout, path: Path) -> Json:
         result = dict(stored)
         names = list(edited)
+        hidden = stored.keys() - seen.keys() - edited.keys()
+
+        @functools.cache
+        def spellings() -> dict[Hashable, list[str]]:
+            found = defaultdict(list)
+            for name in hidden if self.respells else ():
+                found[spelling_free(name)].append(name)
+            return found
+
+        def stored_names(name: str) -> list[str]:
+            others = spellings().get(spelling_free(name), []) if hidden and name in seen else []
+            return [name] if name in stored or not others else others
+
+        doubted: list[str] = []
         if names == list(seen):
             before = list(seen.values())
         else:
             before = [seen.get(name, _ABSENT) for name in names]
             for name in seen.keys() - edited.keys():
-                result.pop(name, None)
+                for stored_name in stored_names(name):
+                    result.pop(stored_name, None)
+                if hidden:
+                    doubted.append(name)
         for index in differing(before, list(edited.values())):
             if not isinstance(name := names[index], str):
                 raise TypeError(f"the names of a document's fields must be strings, not {name!r}")
-            item = self.value(stored.get(name, _ABSENT), before[index], edited[name], layout.field(name), (*path, name))
-            if item is not _ABSENT:
-                result[name] = item
+            for stored_name in stored_names(name):
+                old = stored.get(stored_name, _ABSENT)
+                item = self.value(old, before[index], edited[name], layout.field(stored_name), (*path, name))
+                if item is not _ABSENT:
+                    result[stored_name] = item
+            if name in seen and name not in stored and seen[name] != edited[name]:
+                doubted.append(name)
+        if path and isinstance(path[-1], int):
+            self._untouched[path] = {name: seen[name] for name in stored if seen.get(name, _ABSENT) == edited.get(name)}
+        if doubted:
+            self._doubts.append((path, functools.partial(_is_unchanged, doubted, seen, edited)))
         return result
 
     def _array(self, stored: list[Json], seen: list[Json], edited: Sequence[Json], layout: Layout, path: Path) -> Json:
@@ -124,6 +168,9 @@ class Patch:
                 if fingerprint(seen[index]) in staying and origin(index) is not None and stored_at(index) != twin:
                     raise _unclear(path, "which of the items that look equal was removed")
 
+            if len(stored) > len(seen):
+                self._doubts.append((path, functools.partial(_shows_again, gone, edited)))
+
         def item(index: int) -> Json:
             if index not in sources:
                 return plain(edited[index])
@@ -163,6 +210,24 @@ class Patch:
         return result + stored[start:]
 
 
+def at(tree: Json, path: Path) -> Json:
+    try:
+        return functools.reduce(operator.getitem, path, tree)
+    except (LookupError, TypeError):
+        return None
+
+
+def _is_unchanged(names: Sequence[str], seen: Json, edited: Json, shown: Json) -> bool:
+    if not isinstance(shown, dict):
+        return False
+    return any(name in shown and (name not in edited or shown[name] == seen[name]) for name in names)
+
+
+def _shows_again(removed: Collection[bytes | None], edited: Sequence[Json], shown: Json) -> bool:
+    surplus = Counter(map(fingerprint, shown if isinstance(shown, list) else ())) - Counter(map(fingerprint, edited))
+    return any(mark in removed for mark in surplus)
+
+
 def _repetitions(stored: Sequence[Json], origins: dict[int, int], removed: Sequence[Json]) -> list[int]:
     """The hidden copies of removed items, which the type would show in their place."""
     marks = set(map(fingerprint, removed))
@@ -190,7 +255,10 @@ def _is_intact(stored: Json, seen: Json) -> bool:
     return bool(stored == seen)
 
 
+def _place(path: Path) -> str:
+    return "value" + "".join(f"[{step!r}]" for step in path)
+
+
 def _unclear(path: Path, question: str) -> RefusedError:
-    place = "".join(f"[{step!r}]" for step in path)
     advice = "save one change of this list at a time, or declare it with `byId` in the bucket's rule"
-    return RefusedError(f"in the list value{place}, it is unclear {question}; {advice}", "UNCLEAR_EDIT")
+    return RefusedError(f"in the list {_place(path)}, it is unclear {question}; {advice}", "UNCLEAR_EDIT")
