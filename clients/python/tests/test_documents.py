@@ -545,3 +545,28 @@ def test_a_removal_that_would_have_no_effect_is_refused(stored: str) -> None:
     with pytest.raises(rejoin.RefusedError, match=r"no effect.*UNCLEAR_EDIT"):
         save(document)
     assert not store.saves
+
+
+def test_a_generated_default_is_no_edit_of_a_copy_after_a_restore() -> None:
+    class Stamped(pydantic.BaseModel):
+        token: UUID = pydantic.Field(default_factory=uuid4)
+        title: str = ""
+        parts: "list[Stamped]" = []
+
+    document, store = opened('{"parts":[{}]}', Stamped)
+    state = copy.deepcopy(document.value)
+    restored = Document._restored(store, codec_for(Stamped), document.dump())
+    assert restored.value == state
+    state.title = "mine"
+    asyncio.run(restored.save_copy(state))
+    assert store.to == '{"parts":[{}],"title":"mine"}'
+
+
+@pytest.mark.parametrize("method", ["reload", "save"])
+def test_the_programs_copy_is_never_changed(method: str) -> None:
+    document, store = opened('{"items":[1]}')
+    state = {"items": [1, 2]}
+    asyncio.run(document.save_copy(state))
+    store.stored = store.merged = '{"items":[1,2,3]}'
+    asyncio.run(getattr(document, method)())
+    assert (state, document.value) == ({"items": [1, 2]}, {"items": [1, 2, 3]})

@@ -55,6 +55,8 @@ class Document(Generic[T]):
         self._layout = layout
         self._turn = asyncio.Lock()
         self._value: T = _UNSET
+        # Whether `_value` is the program's own copy, which must never be changed.
+        self._is_copy = False
         self._base = Base(b"", [])
         self._draft = Draft(codec, _EMPTY, {})
         # What the type makes of a missing key, unless that is nothing.
@@ -74,7 +76,8 @@ class Document(Generic[T]):
         document = cls(store, dump.key, codec, dump.layout)
         document._go_on_from(dump.base.context, dump.base.documents)
         if dump.draft is not None:
-            document._show_value(dump.draft)
+            value = document._value = Draft(codec, dump.draft, dump.seen).value_as_seen()
+            document._draft = Draft.new(codec, dump.draft, codec.encode(value), value)
         document._defaults, document._pending = dump.defaults, dump.pending
         return document
 
@@ -92,7 +95,7 @@ class Document(Generic[T]):
 
     @value.setter
     def value(self, value: T) -> None:
-        self._value = value
+        self._value, self._is_copy = value, False
 
     @property
     def exists(self) -> bool:
@@ -118,12 +121,12 @@ class Document(Generic[T]):
         """A save for programs that keep their own copy of the document, which lacks the edits of other writers.
 
         It stores what differs between `copy` and the previous one, or the document as it was last shown. `value` then
-        is `copy`, and nothing is merged into it until you call `save` or `reload`.
+        is `copy`, which is never changed: `save` and `reload` show the edits of others in a new `value`.
         """
         request_fields(options, WriteOptions)
         async with self._turn:
             draft = self._draft.with_changes(copy, self._layout, is_copy=True)
-            self._value = copy
+            self._value, self._is_copy = copy, True
             applied = await self._store_draft(draft, options, settles=False, omit_value=True)
             self._go_on_from(applied.context, [draft.text])
 
@@ -146,10 +149,12 @@ class Document(Generic[T]):
 
         It sends nothing. If a save would fail before it is sent, `dump` fails in the same way.
         """
-        draft = None
+        text = seen = None
         if self._value is not _UNSET:
-            draft = self._draft.with_changes(self._value, self._layout).text
-        return Dump(self._store.name, self._key, self._layout, self._base, self._defaults, draft, self._pending).write()
+            draft = self._draft.with_changes(self._value, self._layout)
+            text, seen = draft.text, draft.seen
+        name = self._store.name
+        return Dump(name, self._key, self._layout, self._base, self._defaults, text, self._pending, seen).write()
 
     async def _save(self, options: WriteOptions, *, settles: bool) -> None:
         request_fields(options, WriteOptions)
@@ -255,13 +260,13 @@ class Document(Generic[T]):
         decode, encode = self._codec.decode, self._codec.encode
         value = decode(document)
         seen = encode(value)
-        if self._value is not _UNSET:
+        if self._value is not _UNSET and not self._is_copy:
             value = Refresh().value(self._value, value, self._layout)
             expected, seen = seen, encode(value)
             if seen != expected:
                 value = Refresh(separates=True).value(value, decode(document), self._layout)
                 seen = encode(value)
-        self._value, self._draft = value, Draft.new(self._codec, document, seen, value)
+        self.value, self._draft = value, Draft.new(self._codec, document, seen, value)
 
     def _go_on_from(self, context: bytes, documents: Sequence[bytes]) -> None:
         self.siblings = self._decode_siblings(documents)

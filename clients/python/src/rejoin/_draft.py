@@ -5,6 +5,7 @@ Invariant: a draft differs from the stored document only by changes that the app
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 from dataclasses import dataclass, field, replace
@@ -59,8 +60,31 @@ class Draft:
         assert refusal is not None
         raise refusal
 
+    def value_as_seen(self) -> Any:
+        """Decodes the text, and takes from `seen` the defaults that the type would generate anew, such as an id."""
+        value = self.codec.decode(self.text)
+        if self.seen is not None and (fresh := self.codec.encode(value)) != self.seen:
+            # Another version of the type may have written `seen`.
+            with contextlib.suppress(ValueError):
+                return self.codec.decode(write_exact(_with_defaults(read_exact(self.text), fresh, self.seen)))
+        return value
+
     def _shown(self, text: bytes) -> Json:
         try:
             return self.codec.encode(self.codec.decode(text))
         except ValueError:
             return None
+
+
+def _with_defaults(stored: Json, fresh: Json, seen: Json) -> Json:
+    if fresh == seen or not (type(stored) is type(fresh) is type(seen)):
+        return stored
+    if isinstance(stored, dict):
+        return stored | {
+            name: _with_defaults(stored[name], item, seen[name]) if name in stored else seen[name]
+            for name, item in fresh.items()
+            if seen.get(name, item) != item
+        }
+    if isinstance(stored, list) and len(stored) == len(fresh) == len(seen):
+        return list(map(_with_defaults, stored, fresh, seen))
+    return stored

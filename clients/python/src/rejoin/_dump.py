@@ -1,6 +1,6 @@
 """The stored form of an open document.
 
-Invariant: it holds only JSON as a node would store it, so any version of the application's type can restore it.
+Invariant: its documents are JSON as a node would store it, so any version of the application's type can restore it.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ class Dump:
     draft: bytes | None
     """The document with its unsaved changes. None if there is no value."""
     pending: Save | None
+    seen: Json
+    """How the type wrote `draft`, with the defaults that it has generated. None without a type."""
 
     def write(self) -> str:
         pending = self.pending and {
@@ -43,6 +45,7 @@ class Dump:
             "defaults": self.defaults and self.defaults.decode(),
             "draft": self.draft and self.draft.decode(),
             "pending": pending,
+            "seen": self.seen,
         }
         body = json.dumps(fields, separators=(",", ":"))
         return f"{_PREFIX} {_VERSION} {_checksum(body)} {body}"
@@ -67,7 +70,8 @@ class Dump:
             pending = Save(start, pending["to"].encode(), pending["is_from_defaults"])
         defaults, draft = (fields[name] and fields[name].encode() for name in ("defaults", "draft"))
         key = bytes.fromhex(fields["key"])
-        return cls(bucket, key, Layout(fields["layout"]), _read_base(fields["base"]), defaults, draft, pending)
+        base = _read_base(fields["base"])
+        return cls(bucket, key, Layout(fields["layout"]), base, defaults, draft, pending, fields["seen"])
 
 
 def _write_base(base: Base) -> Json:
