@@ -570,3 +570,44 @@ def test_the_programs_copy_is_never_changed(method: str) -> None:
     store.stored = store.merged = '{"items":[1,2,3]}'
     asyncio.run(getattr(document, method)())
     assert (state, document.value) == ({"items": [1, 2]}, {"items": [1, 2, 3]})
+
+
+class Login(pydantic.BaseModel):
+    title: str = ""
+    password: pydantic.SecretStr | None = None
+    hidden: int = pydantic.Field(0, exclude=True)
+
+
+@pytest.mark.parametrize("stored", ["{}", '{"password":"old","hidden":1}'])
+@pytest.mark.parametrize(("name", "new"), [("password", pydantic.SecretStr("hunter2")), ("hidden", 2)])
+def test_a_change_that_the_type_does_not_write_is_an_error(stored: str, name: str, new: object) -> None:
+    document, store = opened(f'{{"logins":[{stored}]}}', pydantic.create_model("Logins", logins=(list[Login], [])))
+    document.value.logins[0].title = "mine"
+    save(document)
+    assert json.loads(store.to) == {"logins": [json.loads(stored) | {"title": "mine"}]}
+    setattr(document.value.logins[0], name, new)
+    with pytest.raises(ValueError, match=f"{name} cannot be stored") as raised:
+        save(document)
+    assert len(store.saves) == 1 and "hunter2" not in str(raised.value)
+
+
+def test_a_secret_that_the_type_reveals_is_stored() -> None:
+    class Revealing(Login):
+        @pydantic.field_serializer("password")
+        def reveal(self, password: pydantic.SecretStr) -> str:
+            return password.get_secret_value()
+
+    document, store = opened('{"password":"old"}', Revealing)
+    document.value.password = pydantic.SecretStr("new")
+    save(document)
+    assert store.to == '{"password":"new"}'
+
+
+def test_a_mask_is_not_stored_in_the_place_of_a_secret() -> None:
+    class Keyed(pydantic.BaseModel):
+        key: pydantic.SecretStr = pydantic.SecretStr("default")
+
+    document, store = opened(None, Keyed)
+    with pytest.raises(ValueError, match="key cannot be stored"):
+        save(document)
+    assert not store.saves

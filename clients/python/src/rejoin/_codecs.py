@@ -10,6 +10,7 @@ import json
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
+from rejoin._concealed import may_conceal
 from rejoin._dataclasses import reader, write
 from rejoin._exact_json import Json
 
@@ -22,6 +23,8 @@ class Codec(Generic[T]):
 
     decode: Callable[[bytes], T]
     encode: Callable[[T], Json]
+    conceals: bool = False
+    """Whether `encode` may mask or leave out a part of the value."""
 
 
 def _as_it_is(value: dict[str, Any]) -> Json:
@@ -60,4 +63,4 @@ def codec_for(model: type[Any] | None) -> Codec[Any]:
             raise TypeError(f"the document must be a {model.__name__}, not {type(value).__name__}")
         return encode(value)
 
-    return Codec(decode, encode_checked)
+    return Codec(decode, encode_checked, may_conceal(model))

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from rejoin._codecs import UNTYPED, Codec
+from rejoin._concealed import Concealed, check_stored, find_concealed
 from rejoin._exact_json import Json, read_exact, write_exact
 from rejoin._layout import Layout
 from rejoin._patch import Patch, at
@@ -27,16 +28,20 @@ class Draft:
     seen: Json
     objects: Objects = field(default_factory=dict)
     """Those behind `seen`."""
+    concealed: Concealed = field(default_factory=Concealed)
+    """What the value had, and `seen` lacks."""
 
     @classmethod
-    def new(cls, codec: Codec[Any], text: bytes, encoded: Json, value: Any = None) -> Draft:
-        """`value` is what `encoded` was made of, if the application goes on changing it in place."""
+    def new(cls, codec: Codec[Any], text: bytes, encoded: Json, value: Any, *, is_copy: bool = False) -> Draft:
         # An untyped value is its own tree, which the application goes on changing. The text says as much.
-        return cls(codec, text, None) if codec is UNTYPED else cls(codec, text, encoded, find_objects(value, encoded))
+        if codec is UNTYPED:
+            return cls(codec, text, None)
+        objects = {} if is_copy else find_objects(value, encoded)
+        return cls(codec, text, encoded, objects, find_concealed(value) if codec.conceals else Concealed())
 
     def with_changes(self, value: Any, layout: Layout, *, is_copy: bool = False) -> Draft:
         edited = self.codec.encode(value)
-        draft = Draft.new(self.codec, self.text, edited, None if is_copy else value)
+        draft = Draft.new(self.codec, self.text, edited, value, is_copy=is_copy)
         objects = self.objects | draft.objects
         stored = read_exact(self.text)
         seen = json.loads(self.text) if self.seen is None else self.seen
@@ -55,6 +60,8 @@ class Draft:
                     text = written(patch := Patch(False, objects, lost, respells))
             # Neither dataclasses nor models check an assignment, and a document that does not fit could not be opened.
             result = self.codec.decode(text)
+            if self.codec.conceals:
+                check_stored(self.concealed, draft.concealed, find_concealed(result))
             if not (refusal := patch.lost_change(functools.partial(self.codec.encode, result))):
                 return replace(draft, text=text)
         assert refusal is not None
