@@ -1,4 +1,4 @@
-//! Keeps the defaults of a writer who creates a document from competing with what other writers have set.
+//! Keeps the defaults of a writer who creates a document, or a part of one, from competing with what other writers have set.
 //!
 //! Two writers open settings that do not exist yet. One chooses a theme and the other a size, but each saves the whole of its
 //! type. A value that equals its default is stored as a spare one, which shows only while the field has no other.
@@ -6,11 +6,46 @@
 //! Invariant: a value that differs from its default is left as the save has stamped it.
 
 use crate::layout::{Layout, Split};
-use crate::node::{FieldNode, FieldValue, find};
+use crate::node::{Addition, FieldNode, FieldValue, find};
 use crate::seen::SaveDot;
 use rejoin_json::Json;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+
+/// For the parts of `to` that these paths name, each as the names of its fields and the ids of its items.
+///
+/// A path counts only if the save `dot` has added its last field. Any other value there is one that the writer has set.
+pub fn set_aside_at(
+    node: &mut FieldNode,
+    to: &Json,
+    paths: &[&[Json]],
+    dot: SaveDot,
+    layout: &Layout,
+) {
+    if paths.iter().any(|path| path.is_empty()) {
+        if find(&node.additions, dot).is_some_and(|own| own.content == Addition::Written) {
+            set_aside(node, to, dot, layout);
+        }
+        return;
+    }
+    let Some(split) = layout.split().filter(|split| *split != Split::Set) else {
+        return;
+    };
+    let mut onward = BTreeMap::<_, Vec<_>>::new();
+    for (step, rest) in paths.iter().filter_map(|path| path.split_first()) {
+        if let Some(name) = split.name_of_step(step) {
+            onward.entry(name).or_default().push(rest);
+        }
+    }
+    node.open(&split, |other| other == dot);
+    let members = BTreeMap::from_iter(split.members(to).unwrap_or_default());
+    for child in &mut node.children {
+        if let Some((paths, member)) = onward.get(&child.name).zip(members.get(&child.name)) {
+            let inner = layout.child(&child.name);
+            set_aside_at(child, member, paths, dot, inner);
+        }
+    }
+}
 
 /// For a field that the save `dot` has just added as a whole.
 pub fn set_aside(node: &mut FieldNode, default: &Json, dot: SaveDot, layout: &Layout) {

@@ -166,6 +166,18 @@ impl<'a> Document<'a> {
         self.prune();
     }
 
+    /// Completes the save `dot`, whose writer's type has filled in the parts of `to` at these paths.
+    pub fn set_defaults_aside_at(
+        &mut self,
+        to: &Json,
+        paths: &[&[Json]],
+        dot: SaveDot,
+        layout: &Layout,
+    ) {
+        defaults::set_aside_at(&mut self.root, to, paths, dot, layout);
+        self.prune();
+    }
+
     /// The context from which a writer can go on with the document that it has saved under `dot`, without seeing the merged one.
     pub fn seen_after(&self, mut seen: SeenSaves, dot: SaveDot) -> SeenSaves {
         seen.insert(dot);

@@ -226,6 +226,14 @@ impl Split {
         }
     }
 
+    /// The name of the member that one step of a path leads to. The step is the name of a field, or the id of an item.
+    pub fn name_of_step<'a>(&self, step: &Json<'a>) -> Option<Name<'a>> {
+        match self {
+            Self::Fields => serde_json::from_str(&step.compact()).ok().map(Cow::Owned),
+            Self::Set | Self::Keyed(_) => Some(name(step)),
+        }
+    }
+
     /// Whether it is for objects and this is one, or likewise for arrays.
     pub fn has_kind_of(&self, value: &Json) -> bool {
         match self {

@@ -16,7 +16,7 @@ use rejoin_core::coordinator::request::{
 use rejoin_core::coordinator::token::{TokenLengthError, TokenUse};
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::VALUE_BYTES_MAX;
-use rejoin_core::limits::edits::SAVE_BASE_BYTES_MAX;
+use rejoin_core::limits::edits::{SAVE_BASE_BYTES_MAX, SAVE_DEFAULTS_BYTES_MAX};
 use rejoin_core::limits::writes::REQUEST_ID_BYTES_MAX;
 use rejoin_core::names::{BucketName, Key, NameError};
 use rejoin_core::owned_bytes::OwnedBytes;
@@ -94,26 +94,29 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
 }
 
 /// A save, whose operation has been taken apart. Its context counts without a condition.
-pub fn decode_save(request: proto::ApplyRequest, from: Bytes, to: Bytes) -> Decoded<PutRequest> {
+pub fn decode_save(
+    request: proto::ApplyRequest,
+    from: Bytes,
+    to: Bytes,
+    defaults: Bytes,
+) -> Decoded<PutRequest> {
     let context = request.context.clone();
     let mut save = decode_apply(proto::ApplyRequest {
         operation: to,
         ..request
     })?;
     save.context = Context::decode(context, &save.key)?;
-    save.terms.base = decode_base(from)?;
+    save.terms.base = decode_save_part(from, SAVE_BASE_BYTES_MAX)?;
+    save.terms.defaults = decode_save_part(defaults, SAVE_DEFAULTS_BYTES_MAX)?;
     Ok(save)
 }
 
-pub(crate) fn decode_base(from: Bytes) -> Decoded<Bytes> {
-    if from.len() > SAVE_BASE_BYTES_MAX {
-        return Err(VersionError::Value {
-            found: from.len(),
-            limit: SAVE_BASE_BYTES_MAX,
-        }
-        .into());
+pub(crate) fn decode_save_part(part: Bytes, limit: usize) -> Decoded<Bytes> {
+    if part.len() > limit {
+        let found = part.len();
+        return Err(VersionError::Value { found, limit }.into());
     }
-    Ok(OwnedBytes::from(from).into())
+    Ok(OwnedBytes::from(part).into())
 }
 
 /// An operation travels through the core as a put whose value is the operation.

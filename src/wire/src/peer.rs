@@ -4,7 +4,8 @@
 
 use crate::fingerprints::{RepairDecodeError, encode_fingerprints};
 use crate::key_value::{
-    RequestDecodeError, decode_condition, decode_request_id, decode_token, encode_condition,
+    RequestDecodeError, decode_condition, decode_request_id, decode_save_part, decode_token,
+    encode_condition,
 };
 use crate::objects::{decode_object, decode_replaced, decode_version};
 use crate::proto::peer as proto;
@@ -25,6 +26,7 @@ use rejoin_core::coordinator::request::{
     PutError, PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
 };
 use rejoin_core::health::Health;
+use rejoin_core::limits::edits::{SAVE_BASE_BYTES_MAX, SAVE_DEFAULTS_BYTES_MAX};
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::limits::{N_MAX, ZONE_BYTES_MAX};
 use rejoin_core::machine::message::{Message, ReplicaFailure};
@@ -438,6 +440,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         is_admin: request.terms.is_admin,
         is_forced: request.terms.is_forced,
         base: request.terms.base.clone(),
+        defaults: request.terms.defaults.clone(),
         sender: request.terms.sender.as_deref().map(str::to_owned),
         write_token: token.map(|it| it.token.encode()).unwrap_or_default(),
         is_sole_attempt: token.is_some_and(|it| it.is_sole),
@@ -483,7 +486,8 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             caller: forward.caller.map(Into::into),
             is_admin: forward.is_admin,
             is_forced: forward.is_forced,
-            base: crate::key_value::decode_base(forward.base)?,
+            base: decode_save_part(forward.base, SAVE_BASE_BYTES_MAX)?,
+            defaults: decode_save_part(forward.defaults, SAVE_DEFAULTS_BYTES_MAX)?,
             sender: forward.sender.map(Into::into),
             kind: if forward.is_operation {
                 WriteKind::Operation
@@ -652,7 +656,6 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rejoin_core::limits::edits::SAVE_BASE_BYTES_MAX;
 
     #[test]
     fn reply_to_a_forwarded_save_keeps_the_writers_own_saves() {
@@ -667,7 +670,8 @@ mod tests {
 
     #[test]
     fn start_of_a_save_is_bounded() {
-        let is_read = |bytes| crate::key_value::decode_base(vec![b' '; bytes].into()).is_ok();
+        let is_read =
+            |bytes| decode_save_part(vec![b' '; bytes].into(), SAVE_BASE_BYTES_MAX).is_ok();
         assert!(is_read(SAVE_BASE_BYTES_MAX));
         assert!(!is_read(SAVE_BASE_BYTES_MAX + 1));
     }

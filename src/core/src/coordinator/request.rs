@@ -86,6 +86,8 @@ pub struct WriteTerms {
     pub request_id: Bytes,
     /// The `from` of a save, whose `to` is the request's value: a document, or an array of siblings. Empty: none.
     pub base: Bytes,
+    /// The `defaults` of a save: the paths in `to` that the writer's type has filled in. A repetition may lack them. Empty: none.
+    pub defaults: Bytes,
     /// Nobody will see the view of this operation.
     pub omits_view: bool,
     /// Who writes. Set only for a bucket whose validator sees whole writes.

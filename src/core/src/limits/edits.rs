@@ -8,6 +8,8 @@ use super::VALUE_BYTES_MAX;
 pub const LAYOUT_BYTES_MAX: usize = 16 * 1024;
 /// The `from` of a save: a document that a partition has overfilled, or a few siblings.
 pub const SAVE_BASE_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+/// The `defaults` of a save.
+pub const SAVE_DEFAULTS_BYTES_MAX: usize = VALUE_BYTES_MAX / 4;
 /// A whole save: `from`, `to` and the JSON around them.
 pub const SAVE_BYTES_MAX: usize = SAVE_BASE_BYTES_MAX + VALUE_BYTES_MAX;
 /// How far a save that writes values may grow the stamps of a document, with their concurrent values.

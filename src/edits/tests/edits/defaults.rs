@@ -1,7 +1,9 @@
-//! Two writers create one document, each from the defaults of its type.
+//! Two writers create one document or one part of it, each from the defaults of its type.
 
 use crate::replica::{Base, Replica, json};
 use crate::results::LAYOUT;
+use rejoin_edits::{Document, Layout, Save};
+use rejoin_json::Json;
 
 const DEFAULTS: &str =
     r#"{"size":12,"note":"","box":{"a":0,"b":0},"tags":["inbox"],"items":[{"id":1,"n":0,"m":0}]}"#;
@@ -89,4 +91,78 @@ fn two_values_that_were_both_set_still_conflict() {
     create(&mut replica, SETTINGS[0]);
     create(&mut replica, [SETTINGS[0][0], r#""size":14"#]);
     assert_eq!(replica.read().documents.len(), 2);
+}
+
+pub fn set_aside_at(document: &mut Document, save: Save, layout: &Layout, to: &str, paths: &str) {
+    fn items<'j, 'a>(list: &'j Json<'a>) -> &'j [Json<'a>] {
+        let Json::Array(items) = list else {
+            panic!("not a list");
+        };
+        items
+    }
+    let paths = json(paths);
+    let paths = Vec::from_iter(items(&paths).iter().map(items));
+    document.set_defaults_aside_at(&json(to), &paths, save.dot, layout);
+}
+
+/// The siblings after two concurrent saves, each a `to` with its `defaults`. They are the same at one node, and across a partition.
+fn after_both(from: &str, saves: [[&str; 2]; 2]) -> Vec<String> {
+    let [together, apart] = [false, true].map(|is_apart| {
+        let mut left = Replica::new(1, LAYOUT);
+        left.update(from);
+        let mut right = Replica::new(2, LAYOUT);
+        right.join(&left);
+        let start = left.read();
+        for (index, [to, paths]) in saves.into_iter().enumerate() {
+            let replica = if is_apart && index == 1 {
+                &mut right
+            } else {
+                &mut left
+            };
+            replica.save_then(&mut start.clone(), Some(to), |document, save, layout| {
+                set_aside_at(document, save, layout, to, paths);
+            });
+        }
+        left.join(&right);
+        let mut siblings = Vec::from_iter(
+            left.read()
+                .documents
+                .iter()
+                .map(|text| json(text).canonical()),
+        );
+        siblings.sort();
+        siblings
+    });
+    assert_eq!(together, apart);
+    together
+}
+
+#[test]
+fn defaults_of_an_added_object_or_item_lose_to_what_another_has_set() {
+    let one = [
+        r#"{"box":{"a":1,"b":0},"items":[{"id":"x","m":0,"n":3}]}"#,
+        r#"[["box","b"],["items","x","m"]]"#,
+    ];
+    let other = [
+        r#"{"box":{"a":0,"b":2},"items":[{"id":"x","m":4,"n":0}]}"#,
+        r#"[["box","a"],["items","x","n"]]"#,
+    ];
+    for from in [r#"{"items":[]}"#, r#"{"box":null,"items":[]}"#] {
+        for saves in [[one, other], [other, one]] {
+            assert_eq!(
+                after_both(from, saves),
+                [r#"{"box":{"a":1,"b":2},"items":[{"id":"x","m":4,"n":3}]}"#]
+            );
+        }
+    }
+}
+
+#[test]
+fn path_to_a_field_that_the_save_has_not_added_changes_nothing() {
+    let paths = r#"[["size"],["nowhere",1],["size","within"],[7]]"#;
+    let siblings = after_both(
+        r#"{"size":1}"#,
+        [[r#"{"size":2}"#, paths], [r#"{"size":3}"#, "[]"]],
+    );
+    assert_eq!(siblings, [r#"{"size":2}"#, r#"{"size":3}"#]);
 }

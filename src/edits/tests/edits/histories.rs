@@ -5,6 +5,7 @@
 //! Invariant: whatever a run does follows from its seed.
 
 use crate::checker::{Fault, Finding, History, Rule, Saves, Shape};
+use crate::defaults::set_aside_at;
 use crate::replica::{Base, Replica, variants};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -46,6 +47,8 @@ struct World {
     writers: [(Base, Saves); 4],
     sides: [u8; 3],
     reads_deferrals: bool,
+    /// Saves call some of their values defaults, which may then be hidden by a concurrent one.
+    has_defaults: bool,
     has_read_deferral: bool,
     is_traced: bool,
 }
@@ -75,6 +78,7 @@ impl World {
             writers: Default::default(),
             sides: [0; 3],
             reads_deferrals: !seed.is_multiple_of(4),
+            has_defaults: seed % 3 == 1,
             has_read_deferral: false,
             is_traced: number("REJOIN_SEED").is_some(),
             rng,
@@ -138,7 +142,9 @@ impl World {
             base.documents.join(" | ")
         ));
         if self.mutant == Mutant::None {
-            first(self.history.check_side(known, &values(&base), self.rule))?;
+            for (shown, rule) in self.judged(&values(&base)) {
+                first(self.history.check_side(known, shown, rule))?;
+            }
         }
         if !self.history.has_all_causes(known) {
             if !self.reads_deferrals {
@@ -155,6 +161,15 @@ impl World {
         }
         self.writers[writer] = (base, known.clone());
         Ok(())
+    }
+
+    /// With defaults, each sibling must be right by itself, but not every value has to be in one.
+    fn judged<'v>(&self, siblings: &'v [Value]) -> Vec<(&'v [Value], Rule)> {
+        if self.has_defaults && self.rule == Rule::Siblings && !siblings.is_empty() {
+            Vec::from_iter(siblings.chunks(1).map(|one| (one, Rule::Any)))
+        } else {
+            vec![(siblings, self.rule)]
+        }
     }
 
     fn draw(&mut self, from: &[Value]) -> Option<Value> {
@@ -194,6 +209,17 @@ impl World {
         let saved = replica.save_then(&mut base, text.as_deref(), |document, save, layout| {
             if self.mutant == Mutant::NoDeferral {
                 document.abandon(&[save.dot]);
+            }
+            if let Some(text) = text.as_ref().filter(|_| self.has_defaults) {
+                let mut paths = leaves(&serde_json::from_str(text).unwrap());
+                paths.retain(|_| self.rng.random());
+                set_aside_at(
+                    document,
+                    save,
+                    layout,
+                    text,
+                    &Value::from(paths).to_string(),
+                );
             }
             if self.rule == Rule::WinnerOnly
                 && let all @ [_, _, ..] = &variants(document, layout)[..]
@@ -247,7 +273,9 @@ impl World {
             let mut shown = values(&base);
             shown.iter_mut().for_each(sort_lists);
             if !results.contains(&shown) {
-                first(self.history.check(&self.all, &shown, self.rule))?;
+                for (shown, rule) in self.judged(&shown) {
+                    first(self.history.check(&self.all, shown, rule))?;
+                }
                 results.push(shown);
             }
         }
@@ -276,6 +304,28 @@ fn values(base: &Base) -> Vec<Value> {
         .iter()
         .map(|text| serde_json::from_str(text).unwrap())
         .collect()
+}
+
+/// The paths of all numbers and strings outside sets.
+fn leaves(value: &Value) -> Vec<Vec<Value>> {
+    let members = match value {
+        Value::Object(fields) => Vec::from_iter(
+            fields
+                .iter()
+                .map(|(name, field)| (name.clone().into(), field)),
+        ),
+        Value::Array(items) => Vec::from_iter(
+            items
+                .iter()
+                .filter_map(|item| Some((item.get("id")?.clone(), item))),
+        ),
+        _ => return vec![Vec::new()],
+    };
+    let within = |(step, member): (Value, &Value)| {
+        let paths = leaves(member).into_iter();
+        paths.map(move |path| [vec![step.clone()], path].concat())
+    };
+    members.into_iter().flat_map(within).collect()
 }
 
 fn sort_lists(value: &mut Value) {

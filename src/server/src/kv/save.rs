@@ -6,6 +6,7 @@ use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
 use rejoin_core::coordinator::request::PutRequest;
+use rejoin_core::limits::edits::SAVE_DEFAULTS_BYTES_MAX;
 use rejoin_system::by_name::ByName;
 use rejoin_wire::key_value::decode_save;
 use rejoin_wire::proto::v1 as proto;
@@ -18,6 +19,7 @@ struct Save<'a> {
     #[serde(borrow)]
     from: Option<&'a RawValue>,
     to: &'a RawValue,
+    defaults: Option<&'a RawValue>,
 }
 
 pub fn decode(request: proto::ApplyRequest) -> Result<PutRequest, Status> {
@@ -30,10 +32,16 @@ pub fn decode(request: proto::ApplyRequest) -> Result<PutRequest, Status> {
         status::invalid(Reason::OperationRefused, error)
     })?;
     let part = |part: &RawValue| operation.slice_ref(part.get().as_bytes());
+    let defaults = save.defaults.map_or_else(Bytes::new, part);
+    if defaults.len() > SAVE_DEFAULTS_BYTES_MAX {
+        let error = format!("`defaults` may have at most {SAVE_DEFAULTS_BYTES_MAX} bytes");
+        return Err(status::invalid(Reason::OperationRefused, error));
+    }
     decode_save(
         request,
         save.from.map_or_else(Bytes::new, part),
         part(save.to),
+        defaults,
     )
     .map_err(status::of_request)
 }

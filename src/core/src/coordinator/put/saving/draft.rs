@@ -105,6 +105,9 @@ impl<'a> Drafting<'a> {
         if let Some(defaults) = &defaults {
             document.set_defaults_aside(defaults, dot, self.layout);
         }
+        if let Some(to) = &to {
+            self.set_named_defaults_aside(&mut document, to)?;
+        }
         let mut abandoned = if has_heard_all { hopeless } else { Vec::new() };
         abandoned.extend((is_missing && self.properties.needs_previous()).then_some(dot));
         if !abandoned.is_empty() {
@@ -212,6 +215,28 @@ impl<'a> Drafting<'a> {
         }
         let from = parse("`from`", &terms.base)?;
         Ok(matches!(from, Json::Object(_)).then_some(from))
+    }
+
+    fn set_named_defaults_aside(&self, document: &mut Document, to: &Json) -> Result<(), PutError> {
+        let text = &self.request.terms.defaults;
+        if text.is_empty() {
+            return Ok(());
+        }
+        let malformed = || {
+            refused(
+                r#"`defaults` must be an array of paths into `to`, such as [["address", "zip"]]"#,
+            )
+        };
+        let Json::Array(paths) = parse("`defaults`", text)? else {
+            return Err(malformed());
+        };
+        let paths = paths.iter().map(|path| match path {
+            Json::Array(steps) if !steps.is_empty() => Ok(&steps[..]),
+            _ => Err(malformed()),
+        });
+        let paths: Vec<_> = paths.collect::<Result<_, _>>()?;
+        document.set_defaults_aside_at(to, &paths, self.dot.into(), self.layout);
+        Ok(())
     }
 
     fn saw_nothing(&self) -> bool {

@@ -69,6 +69,37 @@ fn from_with_the_context_of_a_missing_key_is_the_writers_defaults() {
 }
 
 #[test]
+fn named_defaults_of_an_added_object_replace_no_value() {
+    let mut desk = Desk::new(json!({ "name": "anna" }));
+    let start = desk.get();
+    let mut add = |address, defaults: &'static str| {
+        let mut save = desk.request(&start, json!({ "address": address }));
+        save.terms.defaults = defaults.into();
+        desk.send(save)
+    };
+    for malformed in ["{}", r#"["address"]"#, "[[]]"] {
+        assert_eq!(
+            rejection(add(json!({}), malformed)),
+            Rejection::OperationRefused
+        );
+    }
+    add(
+        json!({ "city": "Oslo", "zip": "" }),
+        r#"[["address","zip"]]"#,
+    )
+    .unwrap();
+    add(
+        json!({ "city": "", "zip": "0150" }),
+        r#"[["address","city"]]"#,
+    )
+    .unwrap();
+    assert_eq!(
+        desk.get().value["address"],
+        json!({ "city": "Oslo", "zip": "0150" })
+    );
+}
+
+#[test]
 fn validator_sees_what_a_delete_leaves() {
     let mut desk = Desk::new(json!({ "owner": "anna" }));
     desk.guard(ValidatorSight::Outcomes);
