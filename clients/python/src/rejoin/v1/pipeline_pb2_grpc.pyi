@@ -23,6 +23,7 @@ The rules for a client:
 7. Half-close a stream 2 s after `ready`. A proxy keeps a stream at a frozen node, and ends it at its own timeouts.
 8. A proxy counts a whole stream as one request body. So carry no more bytes than a trial has: a stream whose messages only cancel
    unknown ids, and which the node ends with OK and without `closing` within 2 s. After a failed trial, try none for five minutes.
+9. A batch is exempt from rules 1 and 8. Once a stream to the node is ready, it may open one of its own and wait for that.
 """
 
 from collections import abc as _abc
