@@ -11,6 +11,8 @@ pub struct Model {
     title: String,
     size: i64,
     address: Address,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    billing: Option<Address>,
     slots: Vec<Time>,
     items: Vec<Item>,
     log: Vec<Entry>,
@@ -26,6 +28,7 @@ struct Address {
 #[derive(Clone, Serialize, Deserialize)]
 struct Item {
     id: i64,
+    #[serde(default)]
     name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     at: Option<Time>,
@@ -71,6 +74,8 @@ impl Model {
                 "set_size" => self.size = number()?,
                 "set_city" => self.address.city = text()?,
                 "set_zip" => self.address.zip = text()?,
+                "bill_city" => self.billing.insert(Address::default()).city = text()?,
+                "bill_zip" => self.billing.insert(Address::default()).zip = text()?,
                 "remove_slot" => drop(self.slots.remove(index()?)),
                 "remove_item" => drop(self.items.remove(index()?)),
                 "remove_log" => drop(self.log.remove(index()?)),

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -44,6 +45,16 @@ type preparedSave struct {
 	from *saveBase
 	// edited is the encoding of the value that to was made from.
 	to, edited []byte
+	// The paths in to that the type has filled in.
+	defaults jsonText
+}
+
+func (s *preparedSave) operation() []byte {
+	operation := s.from.operation(s.to)
+	if s.defaults == absent {
+		return operation
+	}
+	return fmt.Appendf(operation[:len(operation)-1], `,"defaults":%s}`, s.defaults)
 }
 
 // Open gets a document to change and save. Its numbers are of the type json.Number. A bucket without Edits is refused
@@ -198,19 +209,23 @@ func (d *Document[T]) refreshLayout(ctx context.Context) {
 }
 
 func (d *Document[T]) prepare(edited []byte, settles bool) (*preparedSave, error) {
-	from, chosen := d.base.documents, 0
-	switch {
-	case !d.Exists() && d.defaults == nil:
-		return &preparedSave{newBase(d.base.context), edited, edited}, nil
-	case !d.Exists():
-		return &preparedSave{newBase(d.base.context, d.defaults), edited, edited}, nil
-	case settles:
-		chosen = d.siblingLike(edited)
-	default:
-		from = from[:1]
+	if !d.Exists() {
+		save := &preparedSave{newBase(d.base.context), edited, edited, findDefaults[T](textOf(d.defaults), textOf(edited), d.layout)}
+		if d.defaults != nil {
+			save.from = newBase(d.base.context, d.defaults)
+		}
+		return save, nil
 	}
-	to, err := patch(textOf(from[chosen]), textOf(d.seen[chosen]), textOf(edited), d.layout, "$")
-	return &preparedSave{newBase(d.base.context, from...), []byte(to), edited}, err
+	from, chosen := d.base.documents[:1], 0
+	if settles {
+		from, chosen = d.base.documents, d.siblingLike(edited)
+	}
+	stored := textOf(from[chosen])
+	to, err := patch(stored, textOf(d.seen[chosen]), textOf(edited), d.layout, "$")
+	if err != nil {
+		return nil, err
+	}
+	return &preparedSave{newBase(d.base.context, from...), []byte(to), edited, findDefaults[T](stored, to, d.layout)}, nil
 }
 
 func (d *Document[T]) onSaved(ctx context.Context, applied Applied, options []WriteOption) error {
@@ -243,15 +258,18 @@ func (d *Document[T]) confirm(ctx context.Context, options []WriteOption) error 
 
 func (d *Document[T]) send(ctx context.Context, save *preparedSave, options []WriteOption) (Applied, error) {
 	named := append(slices.Clip(options), WithCausalContext(save.from.context), WithRequestID(save.from.requestID))
-	applied, err := d.bucket.Apply(ctx, d.key, save.from.operation(save.to), named...)
+	applied, err := d.bucket.Apply(ctx, d.key, save.operation(), named...)
 	if errors.Is(err, ErrRefused) {
 		d.pending = nil
 	} else if !errors.Is(err, ErrUnavailable) {
 		d.pending = save
 	}
-	// A node of 0.5.0 takes the defaults for a document that was deleted.
+	// A node of 0.5.0 does not know "defaults", and takes those in "from" for a document that was deleted.
+	if Reason(err) == "OPERATION_REFUSED" && save.defaults != absent {
+		return d.send(ctx, &preparedSave{save.from, save.to, save.edited, absent}, options)
+	}
 	if Reason(err) == "DOCUMENT_GONE" && !d.Exists() && len(save.from.documents) > 0 {
-		return d.send(ctx, &preparedSave{newBase(save.from.context), save.to, save.edited}, options)
+		return d.send(ctx, &preparedSave{newBase(save.from.context), save.to, save.edited, absent}, options)
 	}
 	d.Warnings = append(d.Warnings, applied.Warnings...)
 	return applied, err

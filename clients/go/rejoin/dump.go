@@ -37,6 +37,7 @@ type dumpedSave struct {
 	From      [][]byte `json:"from"`
 	To        []byte   `json:"to"`
 	Edited    []byte   `json:"edited"`
+	Defaults  jsonText `json:"defaults"`
 }
 
 // Dump returns the document as JSON for [Bucket.Restore] or [RestoreAs]: its key and context, what is stored, your
@@ -51,7 +52,7 @@ func (d *Document[T]) Dump() ([]byte, error) {
 		Stored: d.base.documents, Seen: d.seen, Defaults: d.defaults, Edited: edited,
 	}
 	if save := d.pending; save != nil {
-		dumped.Pending = &dumpedSave{save.from.requestID, save.from.documents, save.to, save.edited}
+		dumped.Pending = &dumpedSave{save.from.requestID, save.from.documents, save.to, save.edited, save.defaults}
 	}
 	state, err := json.Marshal(dumped)
 	if err != nil {
@@ -87,7 +88,7 @@ func RestoreAs[T any](b *Bucket, dump []byte) (*Document[T], error) {
 		if err != nil {
 			return nil, err
 		}
-		d.pending = &preparedSave{newBase(dumped.Context, save.From...), save.To, edited[0]}
+		d.pending = &preparedSave{newBase(dumped.Context, save.From...), save.To, edited[0], save.Defaults}
 		d.pending.from.requestID = save.RequestID
 	}
 	if d.Value, err = decodeDocument[T](dumped.Edited); err != nil {

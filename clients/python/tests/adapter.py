@@ -38,7 +38,7 @@ class Address(pydantic.BaseModel):
 
 class Item(pydantic.BaseModel):
     id: int
-    name: str
+    name: str = ""
     at: datetime | None = pydantic.Field(default=None, exclude_if=lambda at: at is None)
 
 
@@ -51,6 +51,7 @@ class Model(pydantic.BaseModel):
     title: str = ""
     size: int = 0
     address: Address = Address()
+    billing: Address | None = pydantic.Field(default=None, exclude_if=lambda billing: billing is None)
     slots: list[datetime] = []
     items: list[Item] = []
     log: list[Line] = []
@@ -122,6 +123,8 @@ def take_step(model: Model, step: list[Any]) -> None:
             setattr(model, name.removeprefix("set_"), value)
         case ["set_city" | "set_zip" as name, value]:
             setattr(model.address, name.removeprefix("set_"), value)
+        case ["bill_city" | "bill_zip" as name, value]:
+            model.billing = Address(**{name.removeprefix("bill_"): value})
         case ["remove_slot", index]:
             del model.slots[index]
         case ["remove_item", index]:

@@ -53,7 +53,7 @@ class Store:
 
     @property
     def to(self) -> str:
-        return self.saves[-1][0].rpartition(',"to":')[2][:-1]
+        return self.saves[-1][0].rpartition(',"to":')[2][:-1].partition(',"defaults":')[0]
 
 
 def opened(stored: str | None, model: Any = None, layout: object = "auto") -> tuple[Document[Any], Store]:
@@ -289,7 +289,7 @@ def test_a_missing_key_has_no_value_if_the_type_has_required_fields(model: Any) 
         save(document)
     document.value = model(id=1)
     save(document)
-    assert store.saves[0][0] == '{"from":null,"to":{"id":1,"name":"","at":null}}'
+    assert store.saves[0][0] == '{"from":null,"to":{"id":1,"name":"","at":null},"defaults":[["name"],["at"]]}'
 
 
 def test_a_generated_default_is_no_edit() -> None:
@@ -351,6 +351,57 @@ def test_a_merged_document_that_does_not_fit_fails_no_save(model: type) -> None:
     save(document)
     assert "does not fit" in document.warnings[0] and document.value.items == []
     assert store.saves[-1][1]["omit_value"]
+
+
+def test_a_copy_from_before_a_merge_is_refused_but_a_copy_of_the_merged_value_is_not() -> None:
+    document, store = opened('{"items":["milk"]}')
+    state = copy.deepcopy(document.value)
+    store.merged = '{"items":["jam"]}'
+    save(document)
+    document.value = state | {"title": "two"}
+    with pytest.raises(rejoin.RefusedError, match="STALE_VALUE"):
+        save(document)
+    assert len(store.saves) == 1
+
+    document, store = opened('{"items":["milk"]}')
+    kept = document.value
+    store.merged = '{"items":["jam"]}'
+    save(document)
+    document.value = kept | {"title": "two"}
+    store.merged = '{"items":["jam","tea"],"title":"two"}'
+    save(document)
+    document.value = document.value | {"items": ["jam"]}
+    save(document)
+    assert store.to == '{"items":["jam"],"title":"two"}'
+
+
+@dataclass
+class Task:
+    id: int
+    name: str
+    done: bool = False
+
+
+@dataclass
+class Board:
+    owner: str
+    items: list[Task]
+    size: int = 12
+
+
+def test_defaults_beside_required_fields_are_named_except_to_a_node_that_does_not_know_of_them() -> None:
+    document, store = opened(None, Board, BY_ID)
+    document.value = Board("anna", [Task(1, "milk"), Task(2, "tea", True)])
+    store.errors = [rejoin.RefusedError("unknown field", "OPERATION_REFUSED")]
+    save(document)
+    named, plain = (json.loads(operation).get("defaults") for operation, _ in store.saves)
+    assert (sorted(named, key=len), plain) == ([["size"], ["items", 1, "done"]], None)
+
+    items = [{"id": number, "name": "milk"} for number in range(9_000)]
+    document, store = opened(json.dumps({"owner": "anna", "items": items}), Board, BY_ID)
+    document.value.items.append(Task(2**63, "jam"))
+    save(document)
+    assert json.loads(store.saves[0][0])["defaults"] == [["items", 2**63, "done"]]
 
 
 def test_a_copy_goes_on_from_its_own_document() -> None:

@@ -41,6 +41,8 @@ export const text: Codec<string> = {
 
 /** The `decode` of each codec that `json` has made, with the function that it applies to the text. */
 const jsonReaders = new WeakMap<object, (json: string) => unknown>();
+/** Those of them that have no `parse`. */
+const plainReaders = new WeakSet<object>();
 const encodeValue = (value: unknown) => text.encode(encodeJson(value, "value"));
 
 /**
@@ -51,8 +53,8 @@ const encodeValue = (value: unknown) => text.encode(encodeJson(value, "value"));
  * `RangeError` if two such numbers are read as the same. Any other integer beyond 2^53 fails in that way too. Updates and
  * saves also keep the spelling of a number that stays in its field, such as `1.0`.
  */
-export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
-  const read = (json: string) => parse(JSON.parse(json));
+export function json<T>(parse?: (value: unknown) => T): Codec<T> {
+  const read = (json: string): T => (parse ? parse(JSON.parse(json)) : JSON.parse(json));
   const codec: Codec<T> = {
     contentType: "application/json",
     encode: encodeValue,
@@ -63,12 +65,18 @@ export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
     },
   };
   jsonReaders.set(codec.decode, read);
+  if (!parse) plainReaders.add(codec.decode);
   return codec;
 }
 
 /** A codec that is spread from `json()`, with an `encode` or a `decode` of its own, may not store JSON text. */
 export function isJsonCodec<T>(codec: Codec<T>): boolean {
   return codec.encode === encodeValue && jsonReaders.has(codec.decode);
+}
+
+/** Whether the codec may give a missing field a default. */
+export function mayFillIn<T>(codec: Codec<T>): boolean {
+  return !plainReaders.has(codec.decode) && codec.decode !== text.decode && codec.decode !== bytes.decode;
 }
 
 export function decodeText<T>(codec: Codec<T>, document: string): T {

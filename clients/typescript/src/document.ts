@@ -10,9 +10,10 @@ import { type Identities, identitiesOf } from "./identities.js";
 import { InPlaceMerge } from "./in-place.js";
 import { isEquivalent } from "./json-text.js";
 import * as known from "./known-options.js";
-import type { Layout } from "./layout.js";
+import { AUTO, type Layout } from "./layout.js";
 import type { RequestOptions } from "./nodes.js";
 import { Base, roundTrip, type Save, sendSave } from "./save.js";
+import { undoesMerge } from "./stale.js";
 import { checkOptions } from "./unknown-options.js";
 import { type Applied, type Context, type Read, versionsOf } from "./values.js";
 
@@ -25,17 +26,17 @@ export interface DocumentHome<T> {
 
 /** Made by `Bucket.open` and `Bucket.restore`. Change `value`, and call `save`. Concurrent calls take turns. */
 export class OpenDocument<T> {
-  /**
-   * For a missing key, what the codec makes of `{}`. Saves and reloads change its objects in place, so references to them
-   * stay current. Frozen objects are replaced.
-   */
-  value: T;
   /** Empty, unless a field has concurrent values that no rule decides. `value` then starts as the first of these. */
   siblings: readonly T[] = [];
   /** Those of the last save, such as that a removal has voided a change. */
   warnings: readonly string[] = [];
   readonly #home: DocumentHome<T>;
   readonly #key: Uint8Array;
+  #value: T;
+  /** How `value` encoded before a save merged it, until the program reads `value`. */
+  #unread: string | undefined;
+  /** The same, if the program has assigned another object meanwhile. */
+  #suspect: string | undefined;
   #base: Base;
   /** A save that may be stored, and whose context is not known yet. */
   #pending: Save | undefined;
@@ -49,7 +50,7 @@ export class OpenDocument<T> {
     this.#home = home;
     this.#key = key;
     this.#base = base;
-    this.value = value;
+    this.#value = value;
     this.siblings = this.#siblingsOf(base.documents);
     this.#shown = { seen: base.seen, identities: this.#identities() };
   }
@@ -71,6 +72,21 @@ export class OpenDocument<T> {
     if (edited !== seen) document.#shown.identities = undefined;
     document.#pending = pending && { ...pending, edited: roundTrip(pending.edited, home.codec) };
     return document;
+  }
+
+  /**
+   * For a missing key, what the codec makes of `{}`. Saves and reloads change its objects in place, so references to them
+   * stay current. Frozen objects are replaced. A copy from before a save, which lacks what that has merged, is refused
+   * with `STALE_VALUE`.
+   */
+  get value(): T {
+    this.#unread = undefined;
+    return this.#value;
+  }
+
+  set value(value: T) {
+    if (value !== this.#value) this.#suspect ??= this.#unread;
+    this.#value = value;
   }
 
   /** Whether the key had a document when it was last read or written. */
@@ -107,8 +123,9 @@ export class OpenDocument<T> {
     checkOptions("saveCopy", options, known.WRITE);
     return this.#inTurn(async () => {
       const edited = encodeText(this.#home.codec, copy);
-      this.value = copy;
+      this.#value = copy;
       this.#holdsCopies = true;
+      this.#unread = this.#suspect = undefined;
       const save = await this.#prepare(edited, await this.#home.layout(options), options, false);
       await this.#sendAsOwn(save, options);
     });
@@ -144,7 +161,8 @@ export class OpenDocument<T> {
   /** All that `Bucket.restore` needs to go on after a restart, with unsaved changes and a save whose outcome is unknown. */
   dump(): string {
     const { context, documents, seen } = this.#base;
-    const edited = encodeText(this.#home.codec, this.value);
+    const edited = encodeText(this.#home.codec, this.#value);
+    if (this.#suspect !== undefined && undoesMerge(this.#suspect, seen, edited, AUTO)) throw staleValue();
     const state = { key: this.#key, context, documents, seen, edited, pending: this.#pending };
     return encodeDump(this.#home.bucket.name, state);
   }
@@ -156,16 +174,20 @@ export class OpenDocument<T> {
   }
 
   async #saveAndShow(options: WriteOptions, settles: boolean): Promise<void> {
-    const edited = encodeText(this.#home.codec, this.value);
+    const edited = encodeText(this.#home.codec, this.#value);
     const identities = this.#identities();
+    const suspect = settles ? undefined : this.#suspect;
     const layout = await this.#home.layout(options);
+    if (suspect !== undefined && undoesMerge(suspect, this.#base.seen, edited, layout)) throw staleValue();
     const save = await this.#prepare(edited, layout, options, settles, identities);
     const applied = await this.#send(save, options, false);
+    this.#unread = this.#suspect = undefined;
     this.#shown = { seen: edited, identities };
     // The save is stored, so what follows must not fail it.
     await this.#onSaved(save, applied, layout, options).catch((error: unknown) => {
       this.warnings = [...this.warnings, `the merged document could not be read: ${String(error)}`];
     });
+    if (this.#base.seen !== edited) this.#unread = edited;
   }
 
   /** The save of a value. A pending save of another value is completed first. */
@@ -187,7 +209,7 @@ export class OpenDocument<T> {
 
   async #onSaved(save: Save, applied: Applied<string>, layout: Layout, options: WriteOptions): Promise<void> {
     const { context, view, siblings } = applied;
-    const isUnchanged = () => snapshotOf(this.#home.codec, this.value) === save.edited;
+    const isUnchanged = () => snapshotOf(this.#home.codec, this.#value) === save.edited;
     try {
       if (view === undefined) this.#goOnFrom(new Base(context, [save.to], save.edited));
       else if (isUnchanged()) this.#show(context, [view], layout, save.edited);
@@ -243,7 +265,7 @@ export class OpenDocument<T> {
     // A codec may put the same default objects into every value that it decodes, or even return the same value.
     const empty = this.#tryDecode("{}");
     const others = () => [empty, this.#tryDecode(this.#base.documents[0] ?? "{}")];
-    const merge = new InPlaceMerge(this.#holdsCopies || this.value === empty ? undefined : this.value, others);
+    const merge = new InPlaceMerge(this.#holdsCopies || this.#value === empty ? undefined : this.#value, others);
     let value = merge.merge(shown, layout) as T;
     let seen = (merge.isChanged ? undefined : current) ?? snapshotOf(codec, value);
     if (merge.hasKeptInstance && !isEquivalent(seen.trim(), snapshotOf(codec, shown).trim())) {
@@ -251,7 +273,8 @@ export class OpenDocument<T> {
       seen = snapshotOf(codec, value);
     }
     this.#goOnFrom(new Base(context, documents, seen));
-    this.value = value;
+    this.#value = value;
+    this.#unread = this.#suspect = undefined;
     this.siblings = siblings;
     this.#shown = { seen, identities: this.#identities() };
   }
@@ -260,7 +283,7 @@ export class OpenDocument<T> {
   #identities(): Identities | undefined {
     const { documents, seen } = this.#base;
     const isNeeded = isJsonCodec(this.#home.codec) && !this.#holdsCopies && seen !== documents[0];
-    return isNeeded ? identitiesOf(this.value) : undefined;
+    return isNeeded ? identitiesOf(this.#value) : undefined;
   }
 
   #tryDecode(document: string): T | undefined {
@@ -280,6 +303,12 @@ export class OpenDocument<T> {
     this.#pending = undefined;
     this.siblings = [];
   }
+}
+
+function staleValue(): RefusedError {
+  const problem = "`value` was assigned a copy from before the last save, and would undo another writer's edit";
+  const message = `${problem}; call \`reload\` and start from \`value\` again, or save copies only with \`saveCopy\``;
+  return new RefusedError({ reason: "STALE_VALUE", message });
 }
 
 function latestFirst(read: Read<string>): string[] {

@@ -89,10 +89,14 @@ function lazily(make: () => string): () => Parsed {
 }
 
 function partAt(document: unknown, path: Path): string | undefined {
+  return JSON.stringify(valueAt(document, path));
+}
+
+export function valueAt(document: unknown, path: Path): unknown {
   let part = document;
   for (const step of path) {
     if (typeof part !== "object" || part === null || !Object.hasOwn(part, step)) return undefined;
     part = Reflect.get(part, step);
   }
-  return JSON.stringify(part);
+  return part;
 }

@@ -3,7 +3,8 @@
 // Invariant: a context is sent only with the documents that came with it, and those go as they are stored.
 
 import { randomRequestId } from "./apply.js";
-import { type Codec, decodeText, encodeText, isJsonCodec, snapshotOf } from "./codec.js";
+import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.js";
+import { findDefaults } from "./defaults.js";
 import { RefusedError } from "./errors.js";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import type { Layout } from "./layout.js";
@@ -21,6 +22,8 @@ export interface Save {
   edited: string;
   /** `from` is no stored document, but the codec's defaults. */
   isFromDefaults: boolean;
+  /** The paths in `to` that the codec has filled in, as JSON. */
+  defaults?: string | undefined;
 }
 
 /** What a writer has read or written last: no document, one, or siblings. */
@@ -52,6 +55,13 @@ export class Base {
   }
 
   save<T>(edited: string, codec: Codec<T>, layout: Layout, identities: Place["identities"] = []): Save {
+    const save = this.#change(edited, codec, layout, identities);
+    if (!mayFillIn(codec) || !(isJsonCodec(codec) || isJson(save.to))) return save;
+    const start = (this.documents[0] ?? save.from).trim();
+    return { ...save, defaults: findDefaults(start, save.to.trim(), layout, (json) => roundTrip(json, codec)) };
+  }
+
+  #change<T>(edited: string, codec: Codec<T>, layout: Layout, identities: Place["identities"]): Save {
     const { context, documents } = this;
     const digits = isJsonCodec(codec) ? new Digits(documents) : undefined;
     const keepDigits = (json: string) => digits?.restore(json) ?? json;
@@ -78,15 +88,18 @@ export class Base {
   }
 }
 
-/** Sends a save. A node of 0.5.0 takes defaults for a document that is gone, and then gets the save without them. */
+/** Sends a save. A node of 0.5.0 does not know `defaults`, and takes those in `from` for a document that is gone. */
 export async function sendSave<Reply>(
   save: Save,
   send: (operation: string, save: Save) => Promise<Reply>,
 ): Promise<Reply> {
   try {
-    return await send(`{"from":${save.from},"to":${save.to}}`, save);
+    const defaults = save.defaults ? `,"defaults":${save.defaults}` : "";
+    return await send(`{"from":${save.from},"to":${save.to}${defaults}}`, save);
   } catch (error) {
-    if (!(save.isFromDefaults && error instanceof RefusedError && error.reason === "DOCUMENT_GONE")) throw error;
+    const reason = error instanceof RefusedError ? error.reason : undefined;
+    if (save.defaults && reason === "OPERATION_REFUSED") return sendSave({ ...save, defaults: undefined }, send);
+    if (!(save.isFromDefaults && reason === "DOCUMENT_GONE")) throw error;
     // The id is derived, so that a session's repeat after an unknown outcome arrives at the same one.
     return sendSave({ ...save, from: "null", isFromDefaults: false, requestId: `${save.requestId}+` }, send);
   }

@@ -88,6 +88,38 @@ test("frozen and shared objects are replaced, and not changed", async () => {
   assert.deepEqual([kept, defaults], [merged, { look: { size: 1 } }]);
 });
 
+test("a copy from before a merge is refused, but a copy of the merged object is not", async () => {
+  const theirs = '{"title":"one","items":["jam"]}';
+  const { document, sent, merge } = open('{"title":"","items":["milk"]}');
+  const state = Object.freeze({ title: "one", items: Object.freeze(["milk"]) });
+  document.value = state;
+  await merge(theirs);
+  document.value = { ...state, title: "two" };
+  await assert.rejects(document.save(), { reason: "STALE_VALUE" });
+  assert.throws(() => document.dump(), { reason: "STALE_VALUE" });
+  assert.equal(sent.length, 1);
+
+  const form = open('{"title":"one","items":["milk"]}');
+  const kept = form.document.value;
+  await form.merge(theirs);
+  form.document.value = { ...kept, title: "two" };
+  await form.merge('{"title":"two","items":["jam","tea"]}');
+  form.document.value = { ...form.document.value, items: ["jam"] };
+  await form.document.save();
+  assert.deepEqual(JSON.parse(form.sent[2]?.operation ?? "").to, { title: "two", items: ["jam"] });
+});
+
+test("the defaults of an added object are named, except to a node that does not know of them", async () => {
+  const withZip = ({ city, zip = "" }: Any) => ({ city: city.toString(), zip });
+  const profile = json((value: Any) => ({ ...value, ...(value.address && { address: withZip(value.address) }) }));
+  const { document, answers, sent } = open(JSON.stringify({ visits: Array(50_000).fill(1) }), profile);
+  document.value.address = { city: "Oslo", zip: "" };
+  answers.push(new RefusedError({ reason: "OPERATION_REFUSED", message: "unknown field" }));
+  await document.save();
+  const defaults = sent.map(({ operation }) => JSON.parse(operation).defaults);
+  assert.deepEqual(defaults, [[["address", "zip"]], undefined]);
+});
+
 test("an instance stays, unless its private fields are out of date", async () => {
   class Note {
     readonly #secret: number;

@@ -3,13 +3,15 @@
 import { z } from "zod";
 
 const time = z.coerce.date();
+const address = z.object({ city: z.string().default(""), zip: z.string().default("") });
 
 export const model = z.object({
   title: z.string().default(""),
   size: z.int().default(0),
-  address: z.object({ city: z.string().default(""), zip: z.string().default("") }).prefault({}),
+  address: address.prefault({}),
+  billing: address.optional(),
   slots: z.array(time).default([]),
-  items: z.array(z.object({ id: z.number(), name: z.string(), at: time.optional() })).default([]),
+  items: z.array(z.object({ id: z.number(), name: z.string().default(""), at: time.optional() })).default([]),
   log: z.array(z.object({ text: z.string(), at: time })).default([]),
 });
 
@@ -20,6 +22,8 @@ export const STEPS: Record<string, (value: Model, ...given: never[]) => unknown>
   set_size: (value, size: number) => Object.assign(value, { size }),
   set_city: ({ address }, city: string) => Object.assign(address, { city }),
   set_zip: ({ address }, zip: string) => Object.assign(address, { zip }),
+  bill_city: (value, city: string) => Object.assign(value, { billing: address.parse({ city }) }),
+  bill_zip: (value, zip: string) => Object.assign(value, { billing: address.parse({ zip }) }),
   remove_slot: ({ slots }, index: number) => slots.splice(index, 1),
   remove_item: ({ items }, index: number) => items.splice(index, 1),
   remove_log: ({ log }, index: number) => log.splice(index, 1),

@@ -25,6 +25,20 @@ pub fn changed<T: Serialize + DeserializeOwned>(
         .or_else(|_| checked::<T>(Patch::filling_whole(), texts, layout))
 }
 
+/// The `defaults` of the save from `from` to `to`.
+pub fn defaults<T: Serialize + DeserializeOwned>(
+    from: Option<&str>,
+    to: &str,
+    layout: &Layout,
+) -> Option<String> {
+    crate::defaults::find(from, to, layout, |json| shown::<T>(&json.to_string()).ok())
+}
+
+/// A document after decoding and encoding.
+fn shown<T: Serialize + DeserializeOwned>(json: &str) -> Result<Value, Error> {
+    decode(encode(&decode::<T>(json.as_bytes())?)?.as_bytes())
+}
+
 fn checked<T: Serialize + DeserializeOwned>(
     mut patch: Patch,
     texts: [&str; 3],
@@ -32,9 +46,8 @@ fn checked<T: Serialize + DeserializeOwned>(
 ) -> Result<String, Error> {
     let to = patch.apply(texts, layout).map_err(unclear)?.into_owned();
     if !patch.guesses.is_empty() {
-        let read = |json: &str| decode::<Value>(encode(&decode::<T>(json.as_bytes())?)?.as_bytes());
-        let found = read(&to)?;
-        let wanted = read(texts[2])?;
+        let found = shown::<T>(&to)?;
+        let wanted = shown::<T>(texts[2])?;
         let mut guesses = patch.guesses.into_iter();
         if let Some(path) = guesses.find(|path| found.pointer(path) != wanted.pointer(path)) {
             return Err(unclear(UnclearPart(path)));

@@ -51,6 +51,7 @@ pub mod cluster;
 mod codec;
 mod copy_counts;
 mod coverage;
+mod defaults;
 mod description;
 mod descriptions;
 mod document;

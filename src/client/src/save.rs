@@ -30,12 +30,18 @@ impl SaveBase {
     }
 
     pub fn operation(&self, to: &[u8]) -> Bytes {
+        self.operation_with(to, None)
+    }
+
+    /// `defaults` has the paths in `to` that the writer's type has filled in.
+    pub(crate) fn operation_with(&self, to: &[u8], defaults: Option<&str>) -> Bytes {
+        let end = defaults.map_or("}".to_owned(), |paths| format!(r#","defaults":{paths}}}"#));
         let from = match &self.documents[..] {
             [] => b"null".to_vec(),
             [only] => only.to_vec(),
             siblings => [b"[", &siblings.join(&b',')[..], b"]"].concat(),
         };
-        [br#"{"from":"#, &from[..], br#","to":"#, to, b"}"]
+        [br#"{"from":"#, &from[..], br#","to":"#, to, end.as_bytes()]
             .concat()
             .into()
     }

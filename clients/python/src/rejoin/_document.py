@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, Generic, Protocol, TypeVar, Unpack
 
 from rejoin._codecs import Codec
@@ -19,6 +20,7 @@ from rejoin._layout import Layout
 from rejoin._options import ApplyOptions, DeleteOptions, WriteOptions, request_fields
 from rejoin._refresh import Refresh
 from rejoin._saves import Base, Save
+from rejoin._stale import undoes_merge
 from rejoin._values import Applied, Quorum, Read, Written
 
 T = TypeVar("T")
@@ -57,6 +59,10 @@ class Document(Generic[T]):
         self._value: T = _UNSET
         # Whether `_value` is the program's own copy, which must never be changed.
         self._is_copy = False
+        # The draft from before a save merged `value`, until the program reads `value`.
+        self._unread: Draft | None = None
+        # The same, if the program has assigned another object meanwhile.
+        self._suspect: Draft | None = None
         self._base = Base(b"", [])
         self._draft = Draft(codec, _EMPTY, {})
         # What the type makes of a missing key, unless that is nothing.
@@ -86,15 +92,15 @@ class Document(Generic[T]):
         """The document. Saves and reloads change it in place, so you may keep references to it and to its parts.
 
         For a missing key it is empty, or has the type's defaults. If the type has required fields, assign it first.
+        A copy from before a save, which lacks what that has merged, is refused with `STALE_VALUE`.
         """
-        if self._value is _UNSET:
-            raise LookupError(
-                f"the key {self._key!r} has no document, and its type has required fields; assign `value`"
-            )
-        return self._value
+        self._unread = None
+        return self._assigned()
 
     @value.setter
     def value(self, value: T) -> None:
+        if value is not self._value:
+            self._suspect = self._suspect or self._unread
         self._value, self._is_copy = value, False
 
     @property
@@ -127,6 +133,7 @@ class Document(Generic[T]):
         async with self._turn:
             draft = self._draft.with_changes(copy, self._layout, is_copy=True)
             self._value, self._is_copy = copy, True
+            self._unread = self._suspect = None
             applied = await self._store_draft(draft, options, settles=False, omit_value=True)
             self._go_on_from(applied.context, [draft.text])
 
@@ -152,26 +159,48 @@ class Document(Generic[T]):
         text = seen = None
         if self._value is not _UNSET:
             draft = self._draft.with_changes(self._value, self._layout)
+            self._check_current(draft)
             text, seen = draft.text, draft.seen
         name = self._store.name
         return Dump(name, self._key, self._layout, self._base, self._defaults, text, self._pending, seen).write()
 
+    def _assigned(self) -> T:
+        if self._value is _UNSET:
+            raise LookupError(
+                f"the key {self._key!r} has no document, and its type has required fields; assign `value`"
+            )
+        return self._value
+
+    def _check_current(self, draft: Draft) -> None:
+        if self._suspect and undoes_merge(self._suspect.tree, self._draft.tree, draft.tree, self._layout):
+            raise RefusedError(
+                "`value` was assigned a copy from before the last save, and would undo another writer's edit;"
+                " call `reload` and start from `value` again, or save copies only with `save_copy`",
+                reason="STALE_VALUE",
+            )
+
     async def _save(self, options: WriteOptions, *, settles: bool) -> None:
         request_fields(options, WriteOptions)
         async with self._turn:
-            draft = self._draft.with_changes(self.value, self._layout)
+            draft = self._draft.with_changes(self._assigned(), self._layout)
+            if not settles:
+                self._check_current(draft)
             mark = _mark(self._value if draft.seen is None else draft.seen)
             applied = await self._store_draft(draft, options, settles=settles, omit_value=False)
+            self._unread = self._suspect = None
             # The save is stored, so what follows must not fail it.
             with contextlib.suppress(RejoinError):
                 await self._on_saved(applied, draft.text, mark, options)
+            self._unread = None if self._draft is draft else draft
 
     async def _store_draft(self, draft: Draft, options: WriteOptions, *, settles: bool, omit_value: bool) -> Applied:
         self.warnings = ()
         if self._pending and (settles or self._pending.to != draft.text):
             await self._confirm(options)
         documents = [self._defaults] if self._defaults else self._base.documents[: None if settles else 1]
-        save = self._pending or Save(Base(self._base.context, documents), draft.text, bool(self._defaults))
+        if not (save := self._pending):
+            defaults = draft.defaults(documents[0] if documents else b"null", self._draft, self._layout)
+            save = Save(Base(self._base.context, documents), draft.text, bool(self._defaults), defaults)
         earlier, self._draft = self._draft, draft
         try:
             return await self._send(save, options, omit_value=omit_value)
@@ -201,7 +230,7 @@ class Document(Generic[T]):
         try:
             applied = await self._store.apply(
                 self._key,
-                save.start.operation(save.to),
+                save.operation,
                 context=save.start.context,
                 request_id=save.start.request_id,
                 omit_value=omit_value,
@@ -209,7 +238,9 @@ class Document(Generic[T]):
             )
         except RefusedError as error:
             self._pending = None
-            # A node of 0.5.0 takes the defaults for a document that has been deleted.
+            # A node of 0.5.0 does not know `defaults`, and takes those in `from` for a document that has been deleted.
+            if save.defaults and error.reason == "OPERATION_REFUSED":
+                return await self._send(replace(save, defaults=None), options, omit_value=omit_value)
             if save.is_from_defaults and error.reason == "DOCUMENT_GONE":
                 return await self._send(Save(Base(save.start.context, []), save.to), options, omit_value=omit_value)
             raise
@@ -266,7 +297,8 @@ class Document(Generic[T]):
             if seen != expected:
                 value = Refresh(separates=True).value(value, decode(document), self._layout)
                 seen = encode(value)
-        self.value, self._draft = value, Draft.new(self._codec, document, seen, value)
+        self._value, self._is_copy, self._draft = value, False, Draft.new(self._codec, document, seen, value)
+        self._unread = self._suspect = None
 
     def _go_on_from(self, context: bytes, documents: Sequence[bytes]) -> None:
         self.siblings = self._decode_siblings(documents)

@@ -13,6 +13,7 @@ from typing import Any
 
 from rejoin._codecs import UNTYPED, Codec
 from rejoin._concealed import Concealed, check_stored, find_concealed
+from rejoin._defaults import find_defaults
 from rejoin._exact_json import Json, read_exact, write_exact
 from rejoin._layout import Layout
 from rejoin._patch import Patch, at
@@ -30,6 +31,8 @@ class Draft:
     """Those behind `seen`."""
     concealed: Concealed = field(default_factory=Concealed)
     """What the value had, and `seen` lacks."""
+    trees: tuple[Json, Json] = (None, None)
+    """The exact trees of the draft that a typed one was made from, and of its own text."""
 
     @classmethod
     def new(cls, codec: Codec[Any], text: bytes, encoded: Json, value: Any, *, is_copy: bool = False) -> Draft:
@@ -44,28 +47,41 @@ class Draft:
         draft = Draft.new(self.codec, self.text, edited, value, is_copy=is_copy)
         objects = self.objects | draft.objects
         stored = read_exact(self.text)
-        seen = json.loads(self.text) if self.seen is None else self.seen
+        seen = self.tree
 
-        def written(patch: Patch) -> bytes:
-            return write_exact(patch.value(stored, seen, edited, layout))
+        def patched(patch: Patch) -> Json:
+            return patch.value(stored, seen, edited, layout)
 
         if self.codec is UNTYPED:
-            return replace(draft, text=written(Patch(True, objects)))
+            return replace(draft, text=write_exact(patched(Patch(True, objects))))
         for respells in (True, False):
-            text = written(patch := Patch(False, objects, (), respells))
+            text = write_exact(tree := patched(patch := Patch(False, objects, (), respells)))
             if filled_in := set(patch.filled_in):
                 # The default of a whole object, such as `{"a": 1}` for a dict, is gone once a part of it is stored.
-                partial, whole = self._shown(text), self._shown(written(Patch(False, objects, filled_in, respells)))
+                partial = self._shown(text)
+                whole = self._shown(write_exact(patched(Patch(False, objects, filled_in, respells))))
                 if lost := {path for path in filled_in if at(partial, path) != at(whole, path)}:
-                    text = written(patch := Patch(False, objects, lost, respells))
+                    text = write_exact(tree := patched(patch := Patch(False, objects, lost, respells)))
             # Neither dataclasses nor models check an assignment, and a document that does not fit could not be opened.
             result = self.codec.decode(text)
             if self.codec.conceals:
                 check_stored(self.concealed, draft.concealed, find_concealed(result))
             if not (refusal := patch.lost_change(functools.partial(self.codec.encode, result))):
-                return replace(draft, text=text)
+                return replace(draft, text=text, trees=(stored, tree))
         assert refusal is not None
         raise refusal
+
+    def defaults(self, start: bytes, earlier: Draft, layout: Layout) -> bytes | None:
+        """The `defaults` of the save from `start` to this draft, which was made from `earlier`."""
+        if self.codec is UNTYPED:
+            return None
+        stored, tree = self.trees
+        return find_defaults(stored if start == earlier.text else read_exact(start), tree, layout, self._shown)
+
+    @property
+    def tree(self) -> Json:
+        """As the application's type has written it."""
+        return json.loads(self.text) if self.seen is None else self.seen
 
     def value_as_seen(self) -> Any:
         """Decodes the text, and takes from `seen` the defaults that the type would generate anew, such as an id."""
@@ -79,7 +95,8 @@ class Draft:
     def _shown(self, text: bytes) -> Json:
         try:
             return self.codec.encode(self.codec.decode(text))
-        except ValueError:
+        # The text is our own trial, and a type's validators may fail in any way on a field that it lacks.
+        except Exception:
             return None
 
 

@@ -36,6 +36,7 @@ class Dump:
             "request_id": self.pending.start.request_id.hex(),
             "to": self.pending.to.decode(),
             "is_from_defaults": self.pending.is_from_defaults,
+            "defaults": self.pending.defaults and self.pending.defaults.decode(),
         }
         fields = {
             "bucket": self.bucket,
@@ -67,7 +68,8 @@ class Dump:
         if pending := fields["pending"]:
             start = _read_base(pending["start"])
             start = Base(start.context, start.documents, bytes.fromhex(pending["request_id"]))
-            pending = Save(start, pending["to"].encode(), pending["is_from_defaults"])
+            paths = pending["defaults"] and pending["defaults"].encode()
+            pending = Save(start, pending["to"].encode(), pending["is_from_defaults"], paths)
         defaults, draft = (fields[name] and fields[name].encode() for name in ("defaults", "draft"))
         key = bytes.fromhex(fields["key"])
         base = _read_base(fields["base"])

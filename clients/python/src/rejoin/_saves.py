@@ -51,3 +51,10 @@ class Save:
     to: bytes
     is_from_defaults: bool = False
     """Whether the key was missing, and `start` has the defaults of the application's type."""
+    defaults: bytes | None = None
+    """The paths in `to` that the type has filled in, as JSON."""
+
+    @property
+    def operation(self) -> bytes:
+        operation = self.start.operation(self.to)
+        return b'%b,"defaults":%b}' % (operation[:-1], self.defaults) if self.defaults else operation

@@ -34,6 +34,7 @@ struct DumpedBase {
 struct DumpedSave {
     from: DumpedBase,
     to: String,
+    defaults: Option<String>,
     edited: String,
 }
 
@@ -50,6 +51,7 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
             pending: self.pending.as_ref().map(|save| DumpedSave {
                 from: DumpedBase::from(&save.from),
                 to: String::from_utf8_lossy(&save.to).into_owned(),
+                defaults: save.defaults.clone(),
                 edited: save.edited.clone(),
             }),
         })
@@ -90,6 +92,7 @@ impl Bucket {
             document.pending = Some(PreparedSave {
                 from: save.from.into(),
                 to: save.to.into(),
+                defaults: save.defaults,
                 edited: as_seen(&save.edited)?,
             });
         }

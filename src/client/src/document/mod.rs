@@ -6,7 +6,7 @@ mod dump;
 
 use crate::apply::AppliedView;
 use crate::bucket::Bucket;
-use crate::codec::{changed, decode, encode};
+use crate::codec::{changed, decode, defaults, encode};
 use crate::error::Error;
 use crate::save::SaveBase;
 use crate::value::OpaqueContext;
@@ -34,6 +34,8 @@ pub struct OpenDocument<T = serde_json::Value> {
 struct PreparedSave {
     from: SaveBase,
     to: Bytes,
+    /// The paths in `to` that the type has filled in.
+    defaults: Option<String>,
     /// The encoding of the value that it was made from.
     edited: String,
 }
@@ -180,8 +182,8 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
 
     async fn prepare(&mut self, edited: String, mode: SaveMode) -> Result<PreparedSave, Error> {
         let documents = &self.base.documents;
+        let layout = self.bucket.description(self.bucket.end()).await.layout;
         let (from, to) = if let Some(stored) = documents.first() {
-            let layout = self.bucket.description(self.bucket.end()).await.layout;
             let to = changed::<T>(
                 [&String::from_utf8_lossy(stored), &self.seen, &edited],
                 &layout,
@@ -196,7 +198,9 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
             let defaults = (self.seen != "{}").then(|| self.seen.clone().into());
             (Vec::from_iter(defaults), edited.clone())
         };
+        let start = from.first().map(|json| String::from_utf8_lossy(json));
         Ok(PreparedSave {
+            defaults: defaults::<T>(start.as_deref(), &to, &layout),
             from: SaveBase::new(self.base.context.clone(), from),
             to: to.into(),
             edited,
@@ -233,15 +237,20 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         save: &mut PreparedSave,
         omits_view: bool,
     ) -> Result<AppliedView, Error> {
-        let outcome = self.send_once(save, omits_view).await;
-        let is_gone =
-            matches!(&outcome, Err(Error::Refused { reason, .. }) if reason == "DOCUMENT_GONE");
-        if !is_gone || self.exists() || save.from.documents.is_empty() {
-            return outcome;
+        loop {
+            let outcome = self.send_once(save, omits_view).await;
+            let Err(Error::Refused { reason, .. }) = &outcome else {
+                return outcome;
+            };
+            // A node of 0.5.0 does not know `defaults`, and takes those in `from` for a document that was deleted.
+            match reason.as_str() {
+                "OPERATION_REFUSED" if save.defaults.is_some() => save.defaults = None,
+                "DOCUMENT_GONE" if !self.exists() && !save.from.documents.is_empty() => {
+                    save.from = SaveBase::new(save.from.context.clone(), Vec::new());
+                }
+                _ => return outcome,
+            }
         }
-        // A node of 0.5.0 takes the defaults for a document that was deleted.
-        save.from = SaveBase::new(save.from.context.clone(), Vec::new());
-        self.send_once(save, omits_view).await
     }
 
     async fn send_once(
@@ -249,9 +258,10 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         save: &PreparedSave,
         omits_view: bool,
     ) -> Result<AppliedView, Error> {
+        let operation = save.from.operation_with(&save.to, save.defaults.as_deref());
         let mut apply = self
             .bucket
-            .apply(&self.key, save.from.operation(&save.to))
+            .apply(&self.key, operation)
             .context(OpaqueContext(save.from.context.clone()))
             .request_id(save.from.request_id.clone());
         if omits_view {

@@ -162,7 +162,7 @@ impl Patch {
 }
 
 /// One step of a JSON pointer.
-fn step(name: &str) -> String {
+pub fn step(name: &str) -> String {
     format!("/{}", name.replace('~', "~0").replace('/', "~1"))
 }
 

@@ -12,15 +12,18 @@ import (
 )
 
 type model struct {
-	Title   string `json:"title"`
-	Size    int    `json:"size"`
-	Address struct {
-		City string `json:"city"`
-		Zip  string `json:"zip"`
-	} `json:"address"`
-	Slots []time.Time `json:"slots"`
-	Items []item      `json:"items"`
-	Log   []logEntry  `json:"log"`
+	Title   string      `json:"title"`
+	Size    int         `json:"size"`
+	Address address     `json:"address"`
+	Billing *address    `json:"billing,omitempty"`
+	Slots   []time.Time `json:"slots"`
+	Items   []item      `json:"items"`
+	Log     []logEntry  `json:"log"`
+}
+
+type address struct {
+	City string `json:"city"`
+	Zip  string `json:"zip"`
 }
 
 type item struct {
@@ -96,6 +99,10 @@ func (m *model) take(step []json.RawMessage) error {
 		m.Address.City = text
 	case "set_zip":
 		m.Address.Zip = text
+	case "bill_city":
+		m.Billing = &address{City: text}
+	case "bill_zip":
+		m.Billing = &address{Zip: text}
 	case "remove_slot":
 		m.Slots = slices.Delete(m.Slots, index, index+1)
 	case "remove_item":

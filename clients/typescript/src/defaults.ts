@@ -1,0 +1,128 @@
+// Finds what a codec has filled into the objects that a save adds, so that it beats no other writer's value.
+//
+// A value is a default if the codec reads it back when its field is left out. That is tried on an outline of the document,
+// which has all that the save adds and little else.
+//
+// Invariant: the codec reads at most `TRIAL_LENGTH_MAX` for one save.
+
+import { fieldsOf, isArray, isObject, objectOf, partsOf } from "./json-text.js";
+import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
+import { type Path, valueAt } from "./read-back.js";
+
+const TRIAL_LENGTH_MAX = 128 * 1024;
+/** An outline shortens only longer parts. */
+const SHORT_LENGTH = 1024;
+/** An object with more fields is taken for a map, none of whose members is required. */
+const RECORD_FIELDS_MAX = 32;
+
+interface Place {
+  /** In the outline. */
+  path: Path;
+  /** The names and ids that lead to it in the document, as JSON. */
+  steps: string[];
+}
+
+/** By the name of each field that may have a default, the objects that have it. */
+type Candidates = Map<string, Place[]>;
+
+/** The `defaults` of a save, if it has any. `show` decodes a document and encodes it again. */
+export function findDefaults(
+  from: string | undefined,
+  to: string,
+  layout: Layout,
+  show: (json: string) => string,
+): string | undefined {
+  if (to.length > (from?.length ?? 0) + TRIAL_LENGTH_MAX) return undefined;
+  const candidates: Candidates = new Map();
+  const write = outlineOf(from, to, layout, { path: [], steps: [] }, candidates);
+  if (candidates.size === 0) return undefined;
+  const outline = write();
+  const trials = Math.floor(TRIAL_LENGTH_MAX / outline.length);
+  const read = (json: string): unknown => {
+    try {
+      return JSON.parse(show(json));
+    } catch {
+      return undefined;
+    }
+  };
+  const whole = trials > 1 ? read(outline) : undefined;
+  if (whole === undefined) return undefined;
+  const paths = new Set<string>();
+  for (const [name, owners] of [...candidates].slice(0, trials - 1)) {
+    const trial: unknown = JSON.parse(outline);
+    for (const { path } of owners) Reflect.deleteProperty(Object(valueAt(trial, path)), name);
+    const shown = read(JSON.stringify(trial));
+    for (const owner of owners) noteEqual(whole, shown, fieldOf(owner, name), paths);
+  }
+  return paths.size > 0 ? `[${[...paths].join()}]` : undefined;
+}
+
+function noteEqual(whole: unknown, shown: unknown, at: Place, paths: Set<string>): void {
+  const [one, other] = [whole, shown].map((document): string | undefined => JSON.stringify(valueAt(document, at.path)));
+  if (one === undefined) return;
+  if (one === other) paths.add(`[${at.steps.join()}]`);
+  else if (isObject(one) && isObject(other)) {
+    for (const name of fieldsOf(one).keys()) noteEqual(whole, shown, fieldOf(at, name), paths);
+  }
+}
+
+/** Returns a function that writes the outline, which most saves do not need. */
+function outlineOf(from: string | undefined, to: string, layout: Layout, at: Place, found: Candidates): () => string {
+  if (from !== to && isObject(to)) return outlineOfFields(from, to, layout, at, found);
+  if (from !== to && isArray(to) && idFieldOf(layout) !== undefined) return outlineOfItems(from, to, layout, at, found);
+  return () => (from === undefined ? to : shortened(to));
+}
+
+function outlineOfFields(from: string | undefined, to: string, layout: Layout, at: Place, found: Candidates) {
+  const old = from !== undefined && isObject(from) ? fieldsOf(from) : undefined;
+  const fields = fieldsOf(to);
+  const parts: [string, () => string][] = [];
+  for (const [name, value] of fields) {
+    const before = old?.get(name);
+    if (before === value && fields.size > RECORD_FIELDS_MAX) continue;
+    if (!old || (isObject(value) && !isObject(before))) {
+      const owners = found.get(name) ?? [];
+      owners.push(at);
+      found.set(name, owners);
+    }
+    parts.push([name, outlineOf(before, value, layoutOfField(layout, name), fieldOf(at, name), found)]);
+  }
+  return () => objectOf(parts.map(([name, write]) => [name, write()]));
+}
+
+function outlineOfItems(from: string | undefined, to: string, layout: Layout, at: Place, found: Candidates) {
+  const idOf = (item: string) => (isObject(item) ? fieldsOf(item).get(idFieldOf(layout) ?? "") : undefined) ?? "null";
+  const all = partsOf(to);
+  const [old, items] = withoutEqualEnds(from !== undefined && isArray(from) ? partsOf(from) : [], all);
+  const [known, kept] = [new Set(old), new Set(items)];
+  const changed = new Map(old.filter((item) => !kept.has(item)).map((item) => [idOf(item), item]));
+  const parts = items
+    .filter((item) => !known.has(item))
+    .map((item, index) => {
+      const place = { path: [...at.path, index], steps: [...at.steps, idOf(item)] };
+      return outlineOf(changed.get(idOf(item)), item, layoutOfItems(layout), place, found);
+    });
+  return () => (parts.length > 0 ? `[${parts.map((write) => write()).join()}]` : shortened(to));
+}
+
+function withoutEqualEnds(one: string[], other: string[]): [string[], string[]] {
+  const shorter = Math.min(one.length, other.length);
+  let start = 0;
+  while (start < shorter && one[start] === other[start]) start++;
+  let end = 0;
+  while (start + end < shorter && one.at(-1 - end) === other.at(-1 - end)) end++;
+  return [one.slice(start, one.length - end), other.slice(start, other.length - end)];
+}
+
+function fieldOf({ path, steps }: Place, name: string): Place {
+  return { path: [...path, name], steps: [...steps, JSON.stringify(name)] };
+}
+
+/** A value that the codec is likely to take in place of this one. An array keeps one item, in case it must not be empty. */
+function shortened(json: string): string {
+  if (json.length <= SHORT_LENGTH) return json;
+  if (isArray(json)) return `[${partsOf(json).slice(0, 1).map(shortened).join()}]`;
+  if (!isObject(json)) return JSON.stringify(String(JSON.parse(json)).slice(0, SHORT_LENGTH));
+  const fields = [...fieldsOf(json)];
+  return objectOf(fields.length > RECORD_FIELDS_MAX ? [] : fields.map(([name, value]) => [name, shortened(value)]));
+}
