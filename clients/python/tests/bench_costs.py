@@ -5,6 +5,7 @@ Each save meets another writer's edit, which it must merge into its value.
 """
 
 import asyncio
+import copy
 import dataclasses
 import json
 import os
@@ -14,6 +15,7 @@ import time
 import urllib.request
 from collections.abc import Awaitable, Callable
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 import pydantic
@@ -22,6 +24,7 @@ import rejoin
 from rejoin import aio
 
 NODES = os.environ["REJOIN_NODES"]
+RULE = Path(__file__).parents[2] / "conformance/documents.js"
 ROUNDS = 15
 BATCH_ITEMS = 1024
 
@@ -143,6 +146,12 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
         edit(document.value)
         await document.save()
 
+    async def append() -> None:
+        document.value.items.append(copy.copy(document.value.items[0]))
+        if not isinstance(added := document.value.items[-1], float):
+            added.id = random.getrandbits(48)
+        await document.save()
+
     async def apply() -> None:
         nonlocal value, context
         start = json.dumps(write(value))
@@ -154,6 +163,8 @@ async def measure_document(bucket: aio.Bucket, name: str, items: list[Any], mode
     document = await bucket.open(name, model)
     await compare(f"{name}, {len(created.view or b'') // 1000} kB, open", lambda: bucket.open(name, model), get)
     await compare(f"{name}, save", save, apply, before=interfere)
+    if model:
+        await compare(f"{name}, append", append, apply, before=interfere)
 
 
 async def measure_batches(bucket: aio.Bucket) -> None:
@@ -189,9 +200,12 @@ async def measure_batches(bucket: aio.Bucket) -> None:
 async def main() -> None:
     async with await aio.connect(NODES, timeout=60) as client:
         await client.create_bucket("documents", edits=True)
+        rule = await client.push_script("documents.js", RULE.read_text())
+        await client.create_bucket("lists", edits=True, resolver=rule)
         await client.create_bucket("batches")
         for name, (items, model) in DOCUMENTS.items():
-            await measure_document(client.bucket("documents"), name, items, model)
+            has_ids = isinstance(items[0], dict) and "id" in items[0]
+            await measure_document(client.bucket("lists" if has_ids else "documents"), name, items, model)
         await measure_batches(client.bucket("batches"))
 
 

@@ -33,6 +33,8 @@ export function findDefaults(
   show: (json: string) => string,
 ): string | undefined {
   if (to.length > (from?.length ?? 0) + TRIAL_LENGTH_MAX) return undefined;
+  // Most saves change one number or string, and this check costs far less than taking the documents apart.
+  if (!/[{,]/.test(withoutEqualEnds(from ?? "", to)[1])) return undefined;
   const candidates: Candidates = new Map();
   const write = outlineOf(from, to, layout, { path: [], steps: [] }, candidates);
   if (candidates.size === 0) return undefined;
@@ -105,13 +107,13 @@ function outlineOfItems(from: string | undefined, to: string, layout: Layout, at
   return () => (parts.length > 0 ? `[${parts.map((write) => write()).join()}]` : shortened(to));
 }
 
-function withoutEqualEnds(one: string[], other: string[]): [string[], string[]] {
+function withoutEqualEnds<List extends string | string[]>(one: List, other: List): [List, List] {
   const shorter = Math.min(one.length, other.length);
   let start = 0;
   while (start < shorter && one[start] === other[start]) start++;
   let end = 0;
-  while (start + end < shorter && one.at(-1 - end) === other.at(-1 - end)) end++;
-  return [one.slice(start, one.length - end), other.slice(start, other.length - end)];
+  while (start + end < shorter && one[one.length - 1 - end] === other[other.length - 1 - end]) end++;
+  return [one.slice(start, one.length - end), other.slice(start, other.length - end)] as [List, List];
 }
 
 function fieldOf({ path, steps }: Place, name: string): Place {

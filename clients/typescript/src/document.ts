@@ -3,7 +3,7 @@
 // Invariant: `value` differs from what the base has seen only by the application's own changes.
 
 import type { Bucket, GetOptions, WriteOptions } from "./bucket.js";
-import { type Codec, decodeText, encodeText, isJsonCodec, snapshotOf } from "./codec.js";
+import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.js";
 import { type DocumentState, encodeDump } from "./dump.js";
 import { RefusedError, UnavailableError } from "./errors.js";
 import { type Identities, identitiesOf } from "./identities.js";
@@ -211,7 +211,9 @@ export class OpenDocument<T> {
     const { context, view, siblings } = applied;
     const isUnchanged = () => snapshotOf(this.#home.codec, this.#value) === save.edited;
     try {
-      if (view === undefined) this.#goOnFrom(new Base(context, [save.to], save.edited));
+      // Without a schema, reading the document back would only give the same value.
+      const isKnown = view === save.to && !mayFillIn(this.#home.codec) && !this.#holdsCopies;
+      if (view === undefined || isKnown) this.#goOnFrom(new Base(context, [save.to], save.edited));
       else if (isUnchanged()) this.#show(context, [view], layout, save.edited);
     } finally {
       await this.#confirm(options);

@@ -27,12 +27,15 @@ export class InPlaceMerge {
   /** Returns the root, or `source` if that cannot be changed. */
   merge(source: unknown, layout: Layout): unknown {
     this.isChanged = !this.#isEqual(this.#root, source);
-    return this.isChanged ? this.#merge(this.#root, source, layout) : this.#root;
+    return this.isChanged ? this.#change(this.#root, source, layout) : this.#root;
   }
 
   #merge(target: unknown, source: unknown, layout: Layout): unknown {
+    return this.#isEqual(target, source) ? target : this.#change(target, source, layout);
+  }
+
+  #change(target: unknown, source: unknown, layout: Layout): unknown {
     if (!isAlike(target, source)) return source;
-    if (this.#isEqual(target, source)) return target;
     if (!Object.isExtensible(target) || Object.isFrozen(source) || this.#isShared(target)) return source;
     if (Array.isArray(target)) this.#mergeItems(target, source as unknown[], layout);
     else if (target instanceof Map) this.#mergeEntries(target, source as typeof target, layout);

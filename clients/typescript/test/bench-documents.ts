@@ -1,16 +1,17 @@
 // Prints the client's CPU time for opening and saving 200 KB, over that of a get and an apply with native JSON.
 // `check --bench` runs it. With a zod schema, the get and the apply use the schema too. A *merge* is a save that brings
-// back another writer's change of a small list.
+// back another writer's change of a small list, and an *append* adds an item.
 
+import { readFile } from "node:fs/promises";
 import { connect, json, text } from "../src/node.js";
 import { model } from "./model.js";
 
 const BYTES = 200_000;
 const CALLS = 3;
 /** The first rounds only warm up the compiler. */
-const [ROUNDS, WARM_ROUNDS] = [7, 2];
+const [ROUNDS, WARM_ROUNDS] = [10, 2];
 
-type Document = { items: { name: string }[]; log: { text: string }[] };
+type Document = { items: { id: number; name: string }[]; log: { text: string }[] };
 
 const time = (index: number) => new Date(1e12 + index * 1e6).toISOString().replace(".000", "");
 const KINDS: Record<string, (index: number) => string> = {
@@ -22,7 +23,8 @@ const KINDS: Record<string, (index: number) => string> = {
 };
 
 const client = await connect({ nodes: (process.env.REJOIN_NODES ?? "").split(","), timeoutMs: 60_000 });
-await client.createBucket("documents", { edits: true });
+const { digest } = await client.pushScript("documents.js", await readFile("../conformance/documents.js", "utf8"));
+await client.createBucket("documents", { edits: true, resolver: digest });
 const texts = client.bucket("documents", text);
 for (const [kind, itemOf] of Object.entries(KINDS)) {
   let items = itemOf(0);
@@ -39,7 +41,7 @@ async function measure(key: string, parse: (value: unknown) => Document): Promis
   const bucket = client.bucket("documents", json(parse));
   const document = await bucket.open(key);
   let edits = 0;
-  const renamed = (item?: { name: string }) => Object.assign(item ?? {}, { name: `edit ${edits++}` });
+  const renamed = (item = { id: 0, name: "" }) => Object.assign(item, { name: `edit ${edits++}` });
   async function get() {
     const read = await texts.get(`${key}, native`);
     return { context: read.context, value: parse(JSON.parse(read.kind === "value" ? read.value : "")) };
@@ -47,7 +49,7 @@ async function measure(key: string, parse: (value: unknown) => Document): Promis
   let native = await get();
   async function apply() {
     const { context, value: from } = native;
-    const to = { ...from, items: from.items.with(50, renamed({ name: "", ...from.items[50] })) };
+    const to = { ...from, items: from.items.with(50, renamed({ id: 0, name: "", ...from.items[50] })) };
     const applied = await texts.apply(`${key}, native`, JSON.stringify({ from, to }), { context });
     native = { context: applied.context, value: parse(JSON.parse(applied.view ?? "")) };
   }
@@ -60,8 +62,12 @@ async function measure(key: string, parse: (value: unknown) => Document): Promis
     Object.assign(other.value, { log: [{ text: `${edits++}`, at: new Date() }] });
     await other.save();
   }
+  function append() {
+    document.value.items.push({ id: -2 - edits++, name: "" });
+    return document.save();
+  }
   const merge = () => save();
-  const runs = [() => bucket.open(key), get, save, merge, apply].map((call) => ({ call, ms: 0 }));
+  const runs = [() => bucket.open(key), get, save, merge, append, apply].map((call) => ({ call, ms: 0 }));
   for (let round = 0; round < ROUNDS; round++) {
     for (const run of runs) {
       for (let call = 0; call < CALLS; call++) {
@@ -73,8 +79,9 @@ async function measure(key: string, parse: (value: unknown) => Document): Promis
       }
     }
   }
-  const [openMs = 0, getMs = 0, saveMs = 0, mergeMs = 0, applyMs = 0] = runs.map(({ ms }) => ms);
+  const [openMs = 0, getMs = 0, saveMs = 0, mergeMs = 0, appendMs = 0, applyMs = 0] = runs.map(({ ms }) => ms);
   const ratio = (own: number, other: number) =>
     `${(own / other).toFixed(1)} (${own.toFixed(1)} ms / ${other.toFixed(1)} ms)`;
-  return `open ${ratio(openMs, getMs)}, save ${ratio(saveMs, applyMs)}, merge ${ratio(mergeMs, applyMs)}`;
+  const saves = `save ${ratio(saveMs, applyMs)}, merge ${ratio(mergeMs, applyMs)}, append ${ratio(appendMs, applyMs)}`;
+  return `open ${ratio(openMs, getMs)}, ${saves}`;
 }

@@ -15,8 +15,12 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file rejoin/v1/access.proto.
  */
-export const file_rejoin_v1_access: GenFile = /*@__PURE__*/
-  fileDesc("ChZyZWpvaW4vdjEvYWNjZXNzLnByb3RvEglyZWpvaW4udjEi6wEKCkFjY2Vzc1J1bGUSFwoNYXV0aGVudGljYXRlZBgBIAEoCEgAEhIKCGFueV9yb2xlGAIgASgISAASJQoEcm9sZRgDIAEoDjIVLnJlam9pbi52MS5CdWNrZXRSb2xlSAASMwoScm9sZV9pbl9hbnlfYnVja2V0GAQgASgOMhUucmVqb2luLnYxLkJ1Y2tldFJvbGVIABIPCgVhZG1pbhgFIAEoCEgAEiMKBGFsc28YBiADKA4yFS5yZWpvaW4udjEuQnVja2V0Um9sZRIPCgdhdWRpdGVkGAcgASgIQg0KC3JlcXVpcmVtZW50Km4KCkJ1Y2tldFJvbGUSGwoXQlVDS0VUX1JPTEVfVU5TUEVDSUZJRUQQABIUChBCVUNLRVRfUk9MRV9SRUFEEAESFQoRQlVDS0VUX1JPTEVfV1JJVEUQAhIWChJCVUNLRVRfUk9MRV9QTFVHSU4QAzpPCgZhY2Nlc3MSHi5nb29nbGUucHJvdG9idWYuTWV0aG9kT3B0aW9ucxiNjAMgASgLMhUucmVqb2luLnYxLkFjY2Vzc1J1bGVSBmFjY2Vzc2IGcHJvdG8z", [file_google_protobuf_descriptor]);
+export const file_rejoin_v1_access: GenFile =
+  /*@__PURE__*/
+  fileDesc(
+    "ChZyZWpvaW4vdjEvYWNjZXNzLnByb3RvEglyZWpvaW4udjEi6wEKCkFjY2Vzc1J1bGUSFwoNYXV0aGVudGljYXRlZBgBIAEoCEgAEhIKCGFueV9yb2xlGAIgASgISAASJQoEcm9sZRgDIAEoDjIVLnJlam9pbi52MS5CdWNrZXRSb2xlSAASMwoScm9sZV9pbl9hbnlfYnVja2V0GAQgASgOMhUucmVqb2luLnYxLkJ1Y2tldFJvbGVIABIPCgVhZG1pbhgFIAEoCEgAEiMKBGFsc28YBiADKA4yFS5yZWpvaW4udjEuQnVja2V0Um9sZRIPCgdhdWRpdGVkGAcgASgIQg0KC3JlcXVpcmVtZW50Km4KCkJ1Y2tldFJvbGUSGwoXQlVDS0VUX1JPTEVfVU5TUEVDSUZJRUQQABIUChBCVUNLRVRfUk9MRV9SRUFEEAESFQoRQlVDS0VUX1JPTEVfV1JJVEUQAhIWChJCVUNLRVRfUk9MRV9QTFVHSU4QAzpPCgZhY2Nlc3MSHi5nb29nbGUucHJvdG9idWYuTWV0aG9kT3B0aW9ucxiNjAMgASgLMhUucmVqb2luLnYxLkFjY2Vzc1J1bGVSBmFjY2Vzc2IGcHJvdG8z",
+    [file_google_protobuf_descriptor],
+  );
 
 /**
  * The rights that a method needs. An administrator has all rights.
@@ -27,47 +31,53 @@ export type AccessRule = Message<"rejoin.v1.AccessRule"> & {
   /**
    * @generated from oneof rejoin.v1.AccessRule.requirement
    */
-  requirement: {
-    /**
-     * Any authenticated caller. The response omits what the caller may not see.
-     *
-     * @generated from field: bool authenticated = 1;
-     */
-    value: boolean;
-    case: "authenticated";
-  } | {
-    /**
-     * Any role in the bucket that the request names in its field `bucket`.
-     *
-     * @generated from field: bool any_role = 2;
-     */
-    value: boolean;
-    case: "anyRole";
-  } | {
-    /**
-     * This role in the request's bucket. In a stream of requests, each one is checked when it is processed.
-     *
-     * @generated from field: rejoin.v1.BucketRole role = 3;
-     */
-    value: BucketRole;
-    case: "role";
-  } | {
-    /**
-     * This role in at least one bucket: the request does not belong to a bucket yet.
-     *
-     * @generated from field: rejoin.v1.BucketRole role_in_any_bucket = 4;
-     */
-    value: BucketRole;
-    case: "roleInAnyBucket";
-  } | {
-    /**
-     * An administrator.
-     *
-     * @generated from field: bool admin = 5;
-     */
-    value: boolean;
-    case: "admin";
-  } | { case: undefined; value?: undefined };
+  requirement:
+    | {
+        /**
+         * Any authenticated caller. The response omits what the caller may not see.
+         *
+         * @generated from field: bool authenticated = 1;
+         */
+        value: boolean;
+        case: "authenticated";
+      }
+    | {
+        /**
+         * Any role in the bucket that the request names in its field `bucket`.
+         *
+         * @generated from field: bool any_role = 2;
+         */
+        value: boolean;
+        case: "anyRole";
+      }
+    | {
+        /**
+         * This role in the request's bucket. In a stream of requests, each one is checked when it is processed.
+         *
+         * @generated from field: rejoin.v1.BucketRole role = 3;
+         */
+        value: BucketRole;
+        case: "role";
+      }
+    | {
+        /**
+         * This role in at least one bucket: the request does not belong to a bucket yet.
+         *
+         * @generated from field: rejoin.v1.BucketRole role_in_any_bucket = 4;
+         */
+        value: BucketRole;
+        case: "roleInAnyBucket";
+      }
+    | {
+        /**
+         * An administrator.
+         *
+         * @generated from field: bool admin = 5;
+         */
+        value: boolean;
+        case: "admin";
+      }
+    | { case: undefined; value?: undefined };
 
   /**
    * Further roles in the request's bucket, besides `role`.
@@ -88,8 +98,7 @@ export type AccessRule = Message<"rejoin.v1.AccessRule"> & {
  * Describes the message rejoin.v1.AccessRule.
  * Use `create(AccessRuleSchema)` to create a new message.
  */
-export const AccessRuleSchema: GenMessage<AccessRule> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_access, 0);
+export const AccessRuleSchema: GenMessage<AccessRule> = /*@__PURE__*/ messageDesc(file_rejoin_v1_access, 0);
 
 /**
  * What a caller may do in a bucket. No role implies another.
@@ -127,12 +136,9 @@ export enum BucketRole {
 /**
  * Describes the enum rejoin.v1.BucketRole.
  */
-export const BucketRoleSchema: GenEnum<BucketRole> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_access, 0);
+export const BucketRoleSchema: GenEnum<BucketRole> = /*@__PURE__*/ enumDesc(file_rejoin_v1_access, 0);
 
 /**
  * @generated from extension: rejoin.v1.AccessRule access = 50701;
  */
-export const access: GenExtension<MethodOptions, AccessRule> = /*@__PURE__*/
-  extDesc(file_rejoin_v1_access, 0);
-
+export const access: GenExtension<MethodOptions, AccessRule> = /*@__PURE__*/ extDesc(file_rejoin_v1_access, 0);

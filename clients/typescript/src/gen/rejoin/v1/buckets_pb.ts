@@ -16,8 +16,12 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file rejoin/v1/buckets.proto.
  */
-export const file_rejoin_v1_buckets: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvYnVja2V0cy5wcm90bxIJcmVqb2luLnYxIjcKB0JpbmRpbmcSDgoGcGx1Z2luGAEgASgJEg4KBnBhcmFtcxgCIAEoDBIMCgRmdWVsGAMgASgEIrwJCgpQcm9wZXJ0aWVzEg4KAW4YASABKA1IAIgBARIOCgFyGAIgASgNSAGIAQESDgoBdxgDIAEoDUgCiAEBEhsKA2FjaxgEIAEoDjIOLnJlam9pbi52MS5BY2sSIQoGcG9saWN5GAUgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgGIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgHIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhkKDG1lcmdlX29uX3B1dBgIIAEoCEgDiAEBEhwKD3ZhbHVlX2J5dGVzX21heBgJIAEoBEgEiAEBEg8KAnByGAogASgNSAWIAQESDwoCcHcYCyABKA1IBogBARIdChB2YWx1ZV9ieXRlc193YXJuGAwgASgESAeIAQESEwoGdHRsX21zGA0gASgESAiIAQESDwoCZHcYFCABKA1ICYgBARIvCg9yZXNvbHZlcl9saW1pdHMYHiABKAsyFi5yZWpvaW4udjEuR3Vlc3RMaW1pdHMSMAoQdmFsaWRhdG9yX2xpbWl0cxgfIAEoCzIWLnJlam9pbi52MS5HdWVzdExpbWl0cxIwCg52YWxpZGF0b3JfbW9kZRggIAEoDjIYLnJlam9pbi52MS5WYWxpZGF0b3JNb2RlEhoKDXJldGFpbl9tZXJnZXMYISABKA1ICogBARIWCglyZXRhaW5fbXMYIiABKARIC4gBARIZCgxyZXRhaW5fYnl0ZXMYIyABKARIDIgBARIWCglhbmNlc3RvcnMYJCABKA1IDYgBARIMCgR0eXBlGCUgASgJEhIKBWV4YWN0GCYgASgISA6IAQESHAoUY29sbGVjdGlvbl9zZXBhcmF0b3IYJyABKAkSEwoLcmVxdWVzdF9pZHMYKyABKAkSHgoRcmVwbGljYXNfcGVyX3pvbmUYKCABKA1ID4gBARIhCgZxdW9ydW0YKSABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGCogASgNSBCIAQESFwoKY2hhbmdlc19tcxgsIAEoBEgRiAEBEhoKDWNoYW5nZXNfYnl0ZXMYLSABKARIEogBARIYCgtrZWVwX2V4cGlyeRguIAEoCEgTiAEBEhIKBWVkaXRzGC8gASgISBSIAQESGQoMd3JpdGVfdG9rZW5zGDAgASgISBWIAQFCBAoCX25CBAoCX3JCBAoCX3dCDwoNX21lcmdlX29uX3B1dEISChBfdmFsdWVfYnl0ZXNfbWF4QgUKA19wckIFCgNfcHdCEwoRX3ZhbHVlX2J5dGVzX3dhcm5CCQoHX3R0bF9tc0IFCgNfZHdCEAoOX3JldGFpbl9tZXJnZXNCDAoKX3JldGFpbl9tc0IPCg1fcmV0YWluX2J5dGVzQgwKCl9hbmNlc3RvcnNCCAoGX2V4YWN0QhQKEl9yZXBsaWNhc19wZXJfem9uZUIOCgxfd3JpdGVfem9uZXNCDQoLX2NoYW5nZXNfbXNCEAoOX2NoYW5nZXNfYnl0ZXNCDgoMX2tlZXBfZXhwaXJ5QggKBl9lZGl0c0IPCg1fd3JpdGVfdG9rZW5zIt8BCgtHdWVzdExpbWl0cxIZCgxtZW1vcnlfYnl0ZXMYASABKARIAIgBARIUCgd3YWxsX21zGAIgASgESAGIAQESGQoMb3V0cHV0X2J5dGVzGAMgASgESAKIAQESFgoJbG9nX2xpbmVzGAQgASgESAOIAQESHAoPZnVlbF9wZXJfc2Vjb25kGAUgASgESASIAQFCDwoNX21lbW9yeV9ieXRlc0IKCghfd2FsbF9tc0IPCg1fb3V0cHV0X2J5dGVzQgwKCl9sb2dfbGluZXNCEgoQX2Z1ZWxfcGVyX3NlY29uZCJ3ChNDcmVhdGVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIpCgpwcm9wZXJ0aWVzGAIgASgLMhUucmVqb2luLnYxLlByb3BlcnRpZXMSFgoOYWxsb3dfdW5sYXdmdWwYBCABKAhKBAgDEARSB3JlcGxhY2UidwoUQ3JlYXRlQnVja2V0UmVzcG9uc2USIQoGYnVja2V0GAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAIgASgNEhMKC25vZGVzX3RvdGFsGAMgASgNEhAKCHdhcm5pbmdzGAQgAygJIpkBChNVcGRhdGVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIpCgpwcm9wZXJ0aWVzGAIgASgLMhUucmVqb2luLnYxLlByb3BlcnRpZXMSLwoLdXBkYXRlX21hc2sYAyABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhYKDmFsbG93X3VubGF3ZnVsGAQgASgIIpkBChRVcGRhdGVCdWNrZXRSZXNwb25zZRIhCgZiZWZvcmUYASABKAsyES5yZWpvaW4udjEuQnVja2V0EiAKBWFmdGVyGAIgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAMgASgNEhMKC25vZGVzX3RvdGFsGAQgASgNEhAKCHdhcm5pbmdzGAUgAygJIqMDCgZCdWNrZXQSDgoGYnVja2V0GAEgASgJEikKCnByb3BlcnRpZXMYAiABKAsyFS5yZWpvaW4udjEuUHJvcGVydGllcxIpCgphY3RpdmF0aW9uGBQgASgLMhUucmVqb2luLnYxLkFjdGl2YXRpb24SLwoKdHJhbnNpdGlvbhgVIAEoCzIbLnJlam9pbi52MS5RdW9ydW1UcmFuc2l0aW9uEi0KCGluY2lkZW50GBYgASgLMhsucmVqb2luLnYxLlJlc29sdmVySW5jaWRlbnQSJQoFdXNhZ2UYFyABKAsyFi5yZWpvaW4udjEuQnVja2V0VXNhZ2USKgoIdXBncmFkZXMYGCADKAsyGC5yZWpvaW4udjEuUGx1Z2luVXBncmFkZRIXCg92YWxpZGF0b3JfbGV2ZWwYGSABKAkSGQoRdXNlc193cml0ZV90b2tlbnMYGiABKAgSIAoYaXNfbWVyZ2Vfb25fcHV0X3dpdGhoZWxkGBsgASgIEhoKEm5lZWRzX2VkaXRzX2Nob2ljZRgcIAEoCBIOCgZsYXlvdXQYHSABKAkihQEKDVBsdWdpblVwZ3JhZGUSDAoEbmFtZRgBIAEoCRIUCgxpc192YWxpZGF0b3IYAiABKAgSFgoOYWN0aXZlX3ZlcnNpb24YAyABKAkSFwoPc2hpcHBlZF92ZXJzaW9uGAQgASgJEg4KBmRpZ2VzdBgFIAEoCRIPCgd3YXJuaW5nGAYgASgJIioKC0J1Y2tldFVzYWdlEgwKBGtleXMYASABKAQSDQoFYnl0ZXMYAiABKAQiaQoQUmVzb2x2ZXJJbmNpZGVudBIVCg1pc19xdWFyYW50aW5lGAEgASgIEg0KBWdyYWRlGAIgASgNEgwKBG5vZGUYAyABKAkSEAoIZXZpZGVuY2UYBCABKAkSDwoHbWVzc2FnZRgFIAEoCSJ5ChBRdW9ydW1UcmFuc2l0aW9uEhAKCHJlcGxpY2FzGAEgASgNEg8KB2Fuc3dlcnMYAiABKA0SFQoNbm9kZXNfYWRvcHRlZBgDIAEoDRIWCg5ub2Rlc19jb21wbGV0ZRgEIAEoDRITCgtub2Rlc190b3RhbBgFIAEoDSKQAQoKQWN0aXZhdGlvbhINCgVlcG9jaBgBIAEoBBIRCglpc19wYXVzZWQYAiABKAgSIgoGc2hhZG93GAMgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSFgoOc2hhZG93X3BlcmNlbnQYBCABKA0SJAoEcGFzdBgFIAMoCzIWLnJlam9pbi52MS5QYXN0QmluZGluZyKiAQoLUGFzdEJpbmRpbmcSDQoFZXBvY2gYASABKAQSIQoGcG9saWN5GAIgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgEIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhQKDG1lcmdlX29uX3B1dBgFIAEoCCInChVEZXNjcmliZUJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJIjsKFkRlc2NyaWJlQnVja2V0UmVzcG9uc2USIQoGYnVja2V0GAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldCIUChJMaXN0QnVja2V0c1JlcXVlc3QiOQoTTGlzdEJ1Y2tldHNSZXNwb25zZRIiCgdidWNrZXRzGAEgAygLMhEucmVqb2luLnYxLkJ1Y2tldCI0ChNSZW1vdmVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRINCgVmb3JjZRgCIAEoCCJCChRSZW1vdmVCdWNrZXRSZXNwb25zZRIVCg1ub2Rlc19yZWFjaGVkGAEgASgNEhMKC25vZGVzX3RvdGFsGAIgASgNImAKFExpc3RDb25mbGljdHNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIWCglwYWdlX3NpemUYAiABKA1IAIgBARISCgpwYWdlX3Rva2VuGAMgASgMQgwKCl9wYWdlX3NpemUiPgoVTGlzdENvbmZsaWN0c1Jlc3BvbnNlEgwKBGtleXMYASADKAwSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgMIoABCg1EcnlSdW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIlCgl2YWxpZGF0b3IYAiABKAsyEi5yZWpvaW4udjEuQmluZGluZxIWCglwYWdlX3NpemUYAyABKA1IAIgBARISCgpwYWdlX3Rva2VuGAQgASgMQgwKCl9wYWdlX3NpemUilwEKDkRyeVJ1blJlc3BvbnNlEhMKC2tleXNfanVkZ2VkGAEgASgEEhQKDGtleXNfcmVmdXNlZBgCIAEoBBIVCg1rZXlzX3VuanVkZ2VkGAMgASgEEioKCGZpbmRpbmdzGAQgAygLMhgucmVqb2luLnYxLkRyeVJ1bkZpbmRpbmcSFwoPbmV4dF9wYWdlX3Rva2VuGAUgASgMIjsKDURyeVJ1bkZpbmRpbmcSCwoDa2V5GAEgASgMEgwKBGNvZGUYAiABKAkSDwoHbWVzc2FnZRgDIAEoCSpmCgZQb2xpY3kSFgoSUE9MSUNZX1VOU1BFQ0lGSUVEEAASEwoPUE9MSUNZX1NJQkxJTkdTEAESGgoWUE9MSUNZX0xBU1RfV1JJVEVfV0lOUxACEhMKD1BPTElDWV9SRVNPTFZFUhADKmQKDVZhbGlkYXRvck1vZGUSHgoaVkFMSURBVE9SX01PREVfVU5TUEVDSUZJRUQQABIaChZWQUxJREFUT1JfTU9ERV9FTkZPUkNFEAESFwoTVkFMSURBVE9SX01PREVfV0FSThACMtUECgdCdWNrZXRzElMKBkNyZWF0ZRIeLnJlam9pbi52MS5DcmVhdGVCdWNrZXRSZXF1ZXN0Gh8ucmVqb2luLnYxLkNyZWF0ZUJ1Y2tldFJlc3BvbnNlIgjq4BgEOAEoARJTCgZVcGRhdGUSHi5yZWpvaW4udjEuVXBkYXRlQnVja2V0UmVxdWVzdBofLnJlam9pbi52MS5VcGRhdGVCdWNrZXRSZXNwb25zZSII6uAYBDgBKAESVwoIRGVzY3JpYmUSIC5yZWpvaW4udjEuRGVzY3JpYmVCdWNrZXRSZXF1ZXN0GiEucmVqb2luLnYxLkRlc2NyaWJlQnVja2V0UmVzcG9uc2UiBurgGAIQARJNCgRMaXN0Eh0ucmVqb2luLnYxLkxpc3RCdWNrZXRzUmVxdWVzdBoeLnJlam9pbi52MS5MaXN0QnVja2V0c1Jlc3BvbnNlIgbq4BgCCAESUwoGUmVtb3ZlEh4ucmVqb2luLnYxLlJlbW92ZUJ1Y2tldFJlcXVlc3QaHy5yZWpvaW4udjEuUmVtb3ZlQnVja2V0UmVzcG9uc2UiCOrgGAQ4ASgBEloKDUxpc3RDb25mbGljdHMSHy5yZWpvaW4udjEuTGlzdENvbmZsaWN0c1JlcXVlc3QaIC5yZWpvaW4udjEuTGlzdENvbmZsaWN0c1Jlc3BvbnNlIgbq4BgCGAESRwoGRHJ5UnVuEhgucmVqb2luLnYxLkRyeVJ1blJlcXVlc3QaGS5yZWpvaW4udjEuRHJ5UnVuUmVzcG9uc2UiCOrgGAQ4ARgDYgZwcm90bzM", [file_google_protobuf_field_mask, file_rejoin_v1_access, file_rejoin_v1_kv]);
+export const file_rejoin_v1_buckets: GenFile =
+  /*@__PURE__*/
+  fileDesc(
+    "ChdyZWpvaW4vdjEvYnVja2V0cy5wcm90bxIJcmVqb2luLnYxIjcKB0JpbmRpbmcSDgoGcGx1Z2luGAEgASgJEg4KBnBhcmFtcxgCIAEoDBIMCgRmdWVsGAMgASgEIrwJCgpQcm9wZXJ0aWVzEg4KAW4YASABKA1IAIgBARIOCgFyGAIgASgNSAGIAQESDgoBdxgDIAEoDUgCiAEBEhsKA2FjaxgEIAEoDjIOLnJlam9pbi52MS5BY2sSIQoGcG9saWN5GAUgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgGIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgHIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhkKDG1lcmdlX29uX3B1dBgIIAEoCEgDiAEBEhwKD3ZhbHVlX2J5dGVzX21heBgJIAEoBEgEiAEBEg8KAnByGAogASgNSAWIAQESDwoCcHcYCyABKA1IBogBARIdChB2YWx1ZV9ieXRlc193YXJuGAwgASgESAeIAQESEwoGdHRsX21zGA0gASgESAiIAQESDwoCZHcYFCABKA1ICYgBARIvCg9yZXNvbHZlcl9saW1pdHMYHiABKAsyFi5yZWpvaW4udjEuR3Vlc3RMaW1pdHMSMAoQdmFsaWRhdG9yX2xpbWl0cxgfIAEoCzIWLnJlam9pbi52MS5HdWVzdExpbWl0cxIwCg52YWxpZGF0b3JfbW9kZRggIAEoDjIYLnJlam9pbi52MS5WYWxpZGF0b3JNb2RlEhoKDXJldGFpbl9tZXJnZXMYISABKA1ICogBARIWCglyZXRhaW5fbXMYIiABKARIC4gBARIZCgxyZXRhaW5fYnl0ZXMYIyABKARIDIgBARIWCglhbmNlc3RvcnMYJCABKA1IDYgBARIMCgR0eXBlGCUgASgJEhIKBWV4YWN0GCYgASgISA6IAQESHAoUY29sbGVjdGlvbl9zZXBhcmF0b3IYJyABKAkSEwoLcmVxdWVzdF9pZHMYKyABKAkSHgoRcmVwbGljYXNfcGVyX3pvbmUYKCABKA1ID4gBARIhCgZxdW9ydW0YKSABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGCogASgNSBCIAQESFwoKY2hhbmdlc19tcxgsIAEoBEgRiAEBEhoKDWNoYW5nZXNfYnl0ZXMYLSABKARIEogBARIYCgtrZWVwX2V4cGlyeRguIAEoCEgTiAEBEhIKBWVkaXRzGC8gASgISBSIAQESGQoMd3JpdGVfdG9rZW5zGDAgASgISBWIAQFCBAoCX25CBAoCX3JCBAoCX3dCDwoNX21lcmdlX29uX3B1dEISChBfdmFsdWVfYnl0ZXNfbWF4QgUKA19wckIFCgNfcHdCEwoRX3ZhbHVlX2J5dGVzX3dhcm5CCQoHX3R0bF9tc0IFCgNfZHdCEAoOX3JldGFpbl9tZXJnZXNCDAoKX3JldGFpbl9tc0IPCg1fcmV0YWluX2J5dGVzQgwKCl9hbmNlc3RvcnNCCAoGX2V4YWN0QhQKEl9yZXBsaWNhc19wZXJfem9uZUIOCgxfd3JpdGVfem9uZXNCDQoLX2NoYW5nZXNfbXNCEAoOX2NoYW5nZXNfYnl0ZXNCDgoMX2tlZXBfZXhwaXJ5QggKBl9lZGl0c0IPCg1fd3JpdGVfdG9rZW5zIt8BCgtHdWVzdExpbWl0cxIZCgxtZW1vcnlfYnl0ZXMYASABKARIAIgBARIUCgd3YWxsX21zGAIgASgESAGIAQESGQoMb3V0cHV0X2J5dGVzGAMgASgESAKIAQESFgoJbG9nX2xpbmVzGAQgASgESAOIAQESHAoPZnVlbF9wZXJfc2Vjb25kGAUgASgESASIAQFCDwoNX21lbW9yeV9ieXRlc0IKCghfd2FsbF9tc0IPCg1fb3V0cHV0X2J5dGVzQgwKCl9sb2dfbGluZXNCEgoQX2Z1ZWxfcGVyX3NlY29uZCJ3ChNDcmVhdGVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIpCgpwcm9wZXJ0aWVzGAIgASgLMhUucmVqb2luLnYxLlByb3BlcnRpZXMSFgoOYWxsb3dfdW5sYXdmdWwYBCABKAhKBAgDEARSB3JlcGxhY2UidwoUQ3JlYXRlQnVja2V0UmVzcG9uc2USIQoGYnVja2V0GAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAIgASgNEhMKC25vZGVzX3RvdGFsGAMgASgNEhAKCHdhcm5pbmdzGAQgAygJIpkBChNVcGRhdGVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIpCgpwcm9wZXJ0aWVzGAIgASgLMhUucmVqb2luLnYxLlByb3BlcnRpZXMSLwoLdXBkYXRlX21hc2sYAyABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhYKDmFsbG93X3VubGF3ZnVsGAQgASgIIpkBChRVcGRhdGVCdWNrZXRSZXNwb25zZRIhCgZiZWZvcmUYASABKAsyES5yZWpvaW4udjEuQnVja2V0EiAKBWFmdGVyGAIgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAMgASgNEhMKC25vZGVzX3RvdGFsGAQgASgNEhAKCHdhcm5pbmdzGAUgAygJIqMDCgZCdWNrZXQSDgoGYnVja2V0GAEgASgJEikKCnByb3BlcnRpZXMYAiABKAsyFS5yZWpvaW4udjEuUHJvcGVydGllcxIpCgphY3RpdmF0aW9uGBQgASgLMhUucmVqb2luLnYxLkFjdGl2YXRpb24SLwoKdHJhbnNpdGlvbhgVIAEoCzIbLnJlam9pbi52MS5RdW9ydW1UcmFuc2l0aW9uEi0KCGluY2lkZW50GBYgASgLMhsucmVqb2luLnYxLlJlc29sdmVySW5jaWRlbnQSJQoFdXNhZ2UYFyABKAsyFi5yZWpvaW4udjEuQnVja2V0VXNhZ2USKgoIdXBncmFkZXMYGCADKAsyGC5yZWpvaW4udjEuUGx1Z2luVXBncmFkZRIXCg92YWxpZGF0b3JfbGV2ZWwYGSABKAkSGQoRdXNlc193cml0ZV90b2tlbnMYGiABKAgSIAoYaXNfbWVyZ2Vfb25fcHV0X3dpdGhoZWxkGBsgASgIEhoKEm5lZWRzX2VkaXRzX2Nob2ljZRgcIAEoCBIOCgZsYXlvdXQYHSABKAkihQEKDVBsdWdpblVwZ3JhZGUSDAoEbmFtZRgBIAEoCRIUCgxpc192YWxpZGF0b3IYAiABKAgSFgoOYWN0aXZlX3ZlcnNpb24YAyABKAkSFwoPc2hpcHBlZF92ZXJzaW9uGAQgASgJEg4KBmRpZ2VzdBgFIAEoCRIPCgd3YXJuaW5nGAYgASgJIioKC0J1Y2tldFVzYWdlEgwKBGtleXMYASABKAQSDQoFYnl0ZXMYAiABKAQiaQoQUmVzb2x2ZXJJbmNpZGVudBIVCg1pc19xdWFyYW50aW5lGAEgASgIEg0KBWdyYWRlGAIgASgNEgwKBG5vZGUYAyABKAkSEAoIZXZpZGVuY2UYBCABKAkSDwoHbWVzc2FnZRgFIAEoCSJ5ChBRdW9ydW1UcmFuc2l0aW9uEhAKCHJlcGxpY2FzGAEgASgNEg8KB2Fuc3dlcnMYAiABKA0SFQoNbm9kZXNfYWRvcHRlZBgDIAEoDRIWCg5ub2Rlc19jb21wbGV0ZRgEIAEoDRITCgtub2Rlc190b3RhbBgFIAEoDSKQAQoKQWN0aXZhdGlvbhINCgVlcG9jaBgBIAEoBBIRCglpc19wYXVzZWQYAiABKAgSIgoGc2hhZG93GAMgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSFgoOc2hhZG93X3BlcmNlbnQYBCABKA0SJAoEcGFzdBgFIAMoCzIWLnJlam9pbi52MS5QYXN0QmluZGluZyKiAQoLUGFzdEJpbmRpbmcSDQoFZXBvY2gYASABKAQSIQoGcG9saWN5GAIgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgEIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhQKDG1lcmdlX29uX3B1dBgFIAEoCCInChVEZXNjcmliZUJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJIjsKFkRlc2NyaWJlQnVja2V0UmVzcG9uc2USIQoGYnVja2V0GAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldCIUChJMaXN0QnVja2V0c1JlcXVlc3QiOQoTTGlzdEJ1Y2tldHNSZXNwb25zZRIiCgdidWNrZXRzGAEgAygLMhEucmVqb2luLnYxLkJ1Y2tldCI0ChNSZW1vdmVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRINCgVmb3JjZRgCIAEoCCJCChRSZW1vdmVCdWNrZXRSZXNwb25zZRIVCg1ub2Rlc19yZWFjaGVkGAEgASgNEhMKC25vZGVzX3RvdGFsGAIgASgNImAKFExpc3RDb25mbGljdHNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIWCglwYWdlX3NpemUYAiABKA1IAIgBARISCgpwYWdlX3Rva2VuGAMgASgMQgwKCl9wYWdlX3NpemUiPgoVTGlzdENvbmZsaWN0c1Jlc3BvbnNlEgwKBGtleXMYASADKAwSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgMIoABCg1EcnlSdW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIlCgl2YWxpZGF0b3IYAiABKAsyEi5yZWpvaW4udjEuQmluZGluZxIWCglwYWdlX3NpemUYAyABKA1IAIgBARISCgpwYWdlX3Rva2VuGAQgASgMQgwKCl9wYWdlX3NpemUilwEKDkRyeVJ1blJlc3BvbnNlEhMKC2tleXNfanVkZ2VkGAEgASgEEhQKDGtleXNfcmVmdXNlZBgCIAEoBBIVCg1rZXlzX3VuanVkZ2VkGAMgASgEEioKCGZpbmRpbmdzGAQgAygLMhgucmVqb2luLnYxLkRyeVJ1bkZpbmRpbmcSFwoPbmV4dF9wYWdlX3Rva2VuGAUgASgMIjsKDURyeVJ1bkZpbmRpbmcSCwoDa2V5GAEgASgMEgwKBGNvZGUYAiABKAkSDwoHbWVzc2FnZRgDIAEoCSpmCgZQb2xpY3kSFgoSUE9MSUNZX1VOU1BFQ0lGSUVEEAASEwoPUE9MSUNZX1NJQkxJTkdTEAESGgoWUE9MSUNZX0xBU1RfV1JJVEVfV0lOUxACEhMKD1BPTElDWV9SRVNPTFZFUhADKmQKDVZhbGlkYXRvck1vZGUSHgoaVkFMSURBVE9SX01PREVfVU5TUEVDSUZJRUQQABIaChZWQUxJREFUT1JfTU9ERV9FTkZPUkNFEAESFwoTVkFMSURBVE9SX01PREVfV0FSThACMtUECgdCdWNrZXRzElMKBkNyZWF0ZRIeLnJlam9pbi52MS5DcmVhdGVCdWNrZXRSZXF1ZXN0Gh8ucmVqb2luLnYxLkNyZWF0ZUJ1Y2tldFJlc3BvbnNlIgjq4BgEOAEoARJTCgZVcGRhdGUSHi5yZWpvaW4udjEuVXBkYXRlQnVja2V0UmVxdWVzdBofLnJlam9pbi52MS5VcGRhdGVCdWNrZXRSZXNwb25zZSII6uAYBDgBKAESVwoIRGVzY3JpYmUSIC5yZWpvaW4udjEuRGVzY3JpYmVCdWNrZXRSZXF1ZXN0GiEucmVqb2luLnYxLkRlc2NyaWJlQnVja2V0UmVzcG9uc2UiBurgGAIQARJNCgRMaXN0Eh0ucmVqb2luLnYxLkxpc3RCdWNrZXRzUmVxdWVzdBoeLnJlam9pbi52MS5MaXN0QnVja2V0c1Jlc3BvbnNlIgbq4BgCCAESUwoGUmVtb3ZlEh4ucmVqb2luLnYxLlJlbW92ZUJ1Y2tldFJlcXVlc3QaHy5yZWpvaW4udjEuUmVtb3ZlQnVja2V0UmVzcG9uc2UiCOrgGAQ4ASgBEloKDUxpc3RDb25mbGljdHMSHy5yZWpvaW4udjEuTGlzdENvbmZsaWN0c1JlcXVlc3QaIC5yZWpvaW4udjEuTGlzdENvbmZsaWN0c1Jlc3BvbnNlIgbq4BgCGAESRwoGRHJ5UnVuEhgucmVqb2luLnYxLkRyeVJ1blJlcXVlc3QaGS5yZWpvaW4udjEuRHJ5UnVuUmVzcG9uc2UiCOrgGAQ4ARgDYgZwcm90bzM",
+    [file_google_protobuf_field_mask, file_rejoin_v1_access, file_rejoin_v1_kv],
+  );
 
 /**
  * An uploaded plugin as one bucket uses it.
@@ -52,8 +56,7 @@ export type Binding = Message<"rejoin.v1.Binding"> & {
  * Describes the message rejoin.v1.Binding.
  * Use `create(BindingSchema)` to create a new message.
  */
-export const BindingSchema: GenMessage<Binding> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 0);
+export const BindingSchema: GenMessage<Binding> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 0);
 
 /**
  * Unset fields take their defaults.
@@ -310,8 +313,7 @@ export type Properties = Message<"rejoin.v1.Properties"> & {
  * Describes the message rejoin.v1.Properties.
  * Use `create(PropertiesSchema)` to create a new message.
  */
-export const PropertiesSchema: GenMessage<Properties> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 1);
+export const PropertiesSchema: GenMessage<Properties> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 1);
 
 /**
  * Bounds of one call of a plugin, and of all calls of a second. Unset fields take their defaults.
@@ -361,8 +363,7 @@ export type GuestLimits = Message<"rejoin.v1.GuestLimits"> & {
  * Describes the message rejoin.v1.GuestLimits.
  * Use `create(GuestLimitsSchema)` to create a new message.
  */
-export const GuestLimitsSchema: GenMessage<GuestLimits> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 2);
+export const GuestLimitsSchema: GenMessage<GuestLimits> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 2);
 
 /**
  * @generated from message rejoin.v1.CreateBucketRequest
@@ -392,7 +393,8 @@ export type CreateBucketRequest = Message<"rejoin.v1.CreateBucketRequest"> & {
  * Describes the message rejoin.v1.CreateBucketRequest.
  * Use `create(CreateBucketRequestSchema)` to create a new message.
  */
-export const CreateBucketRequestSchema: GenMessage<CreateBucketRequest> = /*@__PURE__*/
+export const CreateBucketRequestSchema: GenMessage<CreateBucketRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 3);
 
 /**
@@ -429,7 +431,8 @@ export type CreateBucketResponse = Message<"rejoin.v1.CreateBucketResponse"> & {
  * Describes the message rejoin.v1.CreateBucketResponse.
  * Use `create(CreateBucketResponseSchema)` to create a new message.
  */
-export const CreateBucketResponseSchema: GenMessage<CreateBucketResponse> = /*@__PURE__*/
+export const CreateBucketResponseSchema: GenMessage<CreateBucketResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 4);
 
 /**
@@ -470,7 +473,8 @@ export type UpdateBucketRequest = Message<"rejoin.v1.UpdateBucketRequest"> & {
  * Describes the message rejoin.v1.UpdateBucketRequest.
  * Use `create(UpdateBucketRequestSchema)` to create a new message.
  */
-export const UpdateBucketRequestSchema: GenMessage<UpdateBucketRequest> = /*@__PURE__*/
+export const UpdateBucketRequestSchema: GenMessage<UpdateBucketRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 5);
 
 /**
@@ -511,7 +515,8 @@ export type UpdateBucketResponse = Message<"rejoin.v1.UpdateBucketResponse"> & {
  * Describes the message rejoin.v1.UpdateBucketResponse.
  * Use `create(UpdateBucketResponseSchema)` to create a new message.
  */
-export const UpdateBucketResponseSchema: GenMessage<UpdateBucketResponse> = /*@__PURE__*/
+export const UpdateBucketResponseSchema: GenMessage<UpdateBucketResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 6);
 
 /**
@@ -605,8 +610,7 @@ export type Bucket = Message<"rejoin.v1.Bucket"> & {
  * Describes the message rejoin.v1.Bucket.
  * Use `create(BucketSchema)` to create a new message.
  */
-export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 7);
+export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 7);
 
 /**
  * A newer version of a shipped plugin that a bucket uses.
@@ -655,8 +659,7 @@ export type PluginUpgrade = Message<"rejoin.v1.PluginUpgrade"> & {
  * Describes the message rejoin.v1.PluginUpgrade.
  * Use `create(PluginUpgradeSchema)` to create a new message.
  */
-export const PluginUpgradeSchema: GenMessage<PluginUpgrade> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 8);
+export const PluginUpgradeSchema: GenMessage<PluginUpgrade> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 8);
 
 /**
  * An estimate of what a bucket holds in the whole cluster, counting each key once. It costs no scan.
@@ -679,8 +682,7 @@ export type BucketUsage = Message<"rejoin.v1.BucketUsage"> & {
  * Describes the message rejoin.v1.BucketUsage.
  * Use `create(BucketUsageSchema)` to create a new message.
  */
-export const BucketUsageSchema: GenMessage<BucketUsage> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 9);
+export const BucketUsageSchema: GenMessage<BucketUsage> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 9);
 
 /**
  * A law that a resolver broke on live siblings, or a merge for which two nodes got different results.
@@ -728,7 +730,8 @@ export type ResolverIncident = Message<"rejoin.v1.ResolverIncident"> & {
  * Describes the message rejoin.v1.ResolverIncident.
  * Use `create(ResolverIncidentSchema)` to create a new message.
  */
-export const ResolverIncidentSchema: GenMessage<ResolverIncident> = /*@__PURE__*/
+export const ResolverIncidentSchema: GenMessage<ResolverIncident> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 10);
 
 /**
@@ -777,7 +780,8 @@ export type QuorumTransition = Message<"rejoin.v1.QuorumTransition"> & {
  * Describes the message rejoin.v1.QuorumTransition.
  * Use `create(QuorumTransitionSchema)` to create a new message.
  */
-export const QuorumTransitionSchema: GenMessage<QuorumTransition> = /*@__PURE__*/
+export const QuorumTransitionSchema: GenMessage<QuorumTransition> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 11);
 
 /**
@@ -826,8 +830,7 @@ export type Activation = Message<"rejoin.v1.Activation"> & {
  * Describes the message rejoin.v1.Activation.
  * Use `create(ActivationSchema)` to create a new message.
  */
-export const ActivationSchema: GenMessage<Activation> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 12);
+export const ActivationSchema: GenMessage<Activation> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 12);
 
 /**
  * @generated from message rejoin.v1.PastBinding
@@ -863,8 +866,7 @@ export type PastBinding = Message<"rejoin.v1.PastBinding"> & {
  * Describes the message rejoin.v1.PastBinding.
  * Use `create(PastBindingSchema)` to create a new message.
  */
-export const PastBindingSchema: GenMessage<PastBinding> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 13);
+export const PastBindingSchema: GenMessage<PastBinding> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 13);
 
 /**
  * @generated from message rejoin.v1.DescribeBucketRequest
@@ -880,7 +882,8 @@ export type DescribeBucketRequest = Message<"rejoin.v1.DescribeBucketRequest"> &
  * Describes the message rejoin.v1.DescribeBucketRequest.
  * Use `create(DescribeBucketRequestSchema)` to create a new message.
  */
-export const DescribeBucketRequestSchema: GenMessage<DescribeBucketRequest> = /*@__PURE__*/
+export const DescribeBucketRequestSchema: GenMessage<DescribeBucketRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 14);
 
 /**
@@ -897,20 +900,21 @@ export type DescribeBucketResponse = Message<"rejoin.v1.DescribeBucketResponse">
  * Describes the message rejoin.v1.DescribeBucketResponse.
  * Use `create(DescribeBucketResponseSchema)` to create a new message.
  */
-export const DescribeBucketResponseSchema: GenMessage<DescribeBucketResponse> = /*@__PURE__*/
+export const DescribeBucketResponseSchema: GenMessage<DescribeBucketResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 15);
 
 /**
  * @generated from message rejoin.v1.ListBucketsRequest
  */
-export type ListBucketsRequest = Message<"rejoin.v1.ListBucketsRequest"> & {
-};
+export type ListBucketsRequest = Message<"rejoin.v1.ListBucketsRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.ListBucketsRequest.
  * Use `create(ListBucketsRequestSchema)` to create a new message.
  */
-export const ListBucketsRequestSchema: GenMessage<ListBucketsRequest> = /*@__PURE__*/
+export const ListBucketsRequestSchema: GenMessage<ListBucketsRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 16);
 
 /**
@@ -927,7 +931,8 @@ export type ListBucketsResponse = Message<"rejoin.v1.ListBucketsResponse"> & {
  * Describes the message rejoin.v1.ListBucketsResponse.
  * Use `create(ListBucketsResponseSchema)` to create a new message.
  */
-export const ListBucketsResponseSchema: GenMessage<ListBucketsResponse> = /*@__PURE__*/
+export const ListBucketsResponseSchema: GenMessage<ListBucketsResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 17);
 
 /**
@@ -952,7 +957,8 @@ export type RemoveBucketRequest = Message<"rejoin.v1.RemoveBucketRequest"> & {
  * Describes the message rejoin.v1.RemoveBucketRequest.
  * Use `create(RemoveBucketRequestSchema)` to create a new message.
  */
-export const RemoveBucketRequestSchema: GenMessage<RemoveBucketRequest> = /*@__PURE__*/
+export const RemoveBucketRequestSchema: GenMessage<RemoveBucketRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 18);
 
 /**
@@ -976,7 +982,8 @@ export type RemoveBucketResponse = Message<"rejoin.v1.RemoveBucketResponse"> & {
  * Describes the message rejoin.v1.RemoveBucketResponse.
  * Use `create(RemoveBucketResponseSchema)` to create a new message.
  */
-export const RemoveBucketResponseSchema: GenMessage<RemoveBucketResponse> = /*@__PURE__*/
+export const RemoveBucketResponseSchema: GenMessage<RemoveBucketResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 19);
 
 /**
@@ -1007,7 +1014,8 @@ export type ListConflictsRequest = Message<"rejoin.v1.ListConflictsRequest"> & {
  * Describes the message rejoin.v1.ListConflictsRequest.
  * Use `create(ListConflictsRequestSchema)` to create a new message.
  */
-export const ListConflictsRequestSchema: GenMessage<ListConflictsRequest> = /*@__PURE__*/
+export const ListConflictsRequestSchema: GenMessage<ListConflictsRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 20);
 
 /**
@@ -1031,7 +1039,8 @@ export type ListConflictsResponse = Message<"rejoin.v1.ListConflictsResponse"> &
  * Describes the message rejoin.v1.ListConflictsResponse.
  * Use `create(ListConflictsResponseSchema)` to create a new message.
  */
-export const ListConflictsResponseSchema: GenMessage<ListConflictsResponse> = /*@__PURE__*/
+export const ListConflictsResponseSchema: GenMessage<ListConflictsResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 21);
 
 /**
@@ -1069,8 +1078,7 @@ export type DryRunRequest = Message<"rejoin.v1.DryRunRequest"> & {
  * Describes the message rejoin.v1.DryRunRequest.
  * Use `create(DryRunRequestSchema)` to create a new message.
  */
-export const DryRunRequestSchema: GenMessage<DryRunRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 22);
+export const DryRunRequestSchema: GenMessage<DryRunRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 22);
 
 /**
  * @generated from message rejoin.v1.DryRunResponse
@@ -1116,8 +1124,7 @@ export type DryRunResponse = Message<"rejoin.v1.DryRunResponse"> & {
  * Describes the message rejoin.v1.DryRunResponse.
  * Use `create(DryRunResponseSchema)` to create a new message.
  */
-export const DryRunResponseSchema: GenMessage<DryRunResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 23);
+export const DryRunResponseSchema: GenMessage<DryRunResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 23);
 
 /**
  * @generated from message rejoin.v1.DryRunFinding
@@ -1145,8 +1152,7 @@ export type DryRunFinding = Message<"rejoin.v1.DryRunFinding"> & {
  * Describes the message rejoin.v1.DryRunFinding.
  * Use `create(DryRunFindingSchema)` to create a new message.
  */
-export const DryRunFindingSchema: GenMessage<DryRunFinding> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 24);
+export const DryRunFindingSchema: GenMessage<DryRunFinding> = /*@__PURE__*/ messageDesc(file_rejoin_v1_buckets, 24);
 
 /**
  * How siblings are handled.
@@ -1180,8 +1186,7 @@ export enum Policy {
 /**
  * Describes the enum rejoin.v1.Policy.
  */
-export const PolicySchema: GenEnum<Policy> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_buckets, 0);
+export const PolicySchema: GenEnum<Policy> = /*@__PURE__*/ enumDesc(file_rejoin_v1_buckets, 0);
 
 /**
  * What happens to a value that the validator refuses.
@@ -1214,8 +1219,7 @@ export enum ValidatorMode {
 /**
  * Describes the enum rejoin.v1.ValidatorMode.
  */
-export const ValidatorModeSchema: GenEnum<ValidatorMode> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_buckets, 1);
+export const ValidatorModeSchema: GenEnum<ValidatorMode> = /*@__PURE__*/ enumDesc(file_rejoin_v1_buckets, 1);
 
 /**
  * @generated from service rejoin.v1.Buckets
@@ -1230,7 +1234,7 @@ export const Buckets: GenService<{
     methodKind: "unary";
     input: typeof CreateBucketRequestSchema;
     output: typeof CreateBucketResponseSchema;
-  },
+  };
   /**
    * Sets the properties that the request names, and leaves all others as they are. ABORTED (`OVERTAKEN`) if another edit
    * of the bucket came between.
@@ -1241,7 +1245,7 @@ export const Buckets: GenService<{
     methodKind: "unary";
     input: typeof UpdateBucketRequestSchema;
     output: typeof UpdateBucketResponseSchema;
-  },
+  };
   /**
    * @generated from rpc rejoin.v1.Buckets.Describe
    */
@@ -1249,7 +1253,7 @@ export const Buckets: GenService<{
     methodKind: "unary";
     input: typeof DescribeBucketRequestSchema;
     output: typeof DescribeBucketResponseSchema;
-  },
+  };
   /**
    * @generated from rpc rejoin.v1.Buckets.List
    */
@@ -1257,7 +1261,7 @@ export const Buckets: GenService<{
     methodKind: "unary";
     input: typeof ListBucketsRequestSchema;
     output: typeof ListBucketsResponseSchema;
-  },
+  };
   /**
    * Removes a bucket with everything in it, permanently. Its keys are deleted from the disks in the background; the name can be
    * used again at once, for a new and empty bucket.
@@ -1268,7 +1272,7 @@ export const Buckets: GenService<{
     methodKind: "unary";
     input: typeof RemoveBucketRequestSchema;
     output: typeof RemoveBucketResponseSchema;
-  },
+  };
   /**
    * A page of the keys that have several values on one of R replicas, in unspecified order.
    *
@@ -1278,7 +1282,7 @@ export const Buckets: GenService<{
     methodKind: "unary";
     input: typeof ListConflictsRequestSchema;
     output: typeof ListConflictsResponseSchema;
-  },
+  };
   /**
    * Checks the values of a page of keys with an unbound validator, and stores nothing.
    *
@@ -1288,7 +1292,5 @@ export const Buckets: GenService<{
     methodKind: "unary";
     input: typeof DryRunRequestSchema;
     output: typeof DryRunResponseSchema;
-  },
-}> = /*@__PURE__*/
-  serviceDesc(file_rejoin_v1_buckets, 0);
-
+  };
+}> = /*@__PURE__*/ serviceDesc(file_rejoin_v1_buckets, 0);

@@ -16,21 +16,23 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file rejoin/v1/cluster.proto.
  */
-export const file_rejoin_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3QikwQKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlEjMKBXVzYWdlGAwgAygLMiQucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLlVzYWdlRW50cnkSJgoJb2JzdGFjbGVzGA0gAygLMhMucmVqb2luLnYxLk9ic3RhY2xlEhAKCHdhcm5pbmdzGA4gAygJGi8KDUNvdW50ZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ARpECgpVc2FnZUVudHJ5EgsKA2tleRgBIAEoCRIlCgV2YWx1ZRgCIAEoCzIWLnJlam9pbi52MS5CdWNrZXRVc2FnZToCOAEiZwoIT2JzdGFjbGUSDAoEbm9kZRgBIAEoCRINCgVjYXVzZRgCIAEoCRIOCgZkZWxheXMYAyADKAkSDgoGcmVhc29uGAQgASgJEg4KBmVmZmVjdBgFIAEoCRIOCgZyZW1lZHkYBiABKAkiZwoIU2hvcnRhZ2USDgoGYnVja2V0GAEgASgJEgkKAW4YAiABKA0SEgoKcGFydGl0aW9ucxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEhIKCm93bmVyc19taW4YBSABKA0iUQoEUGVlchIMCgRub2RlGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSFAoMaXNfY29ubmVjdGVkGAMgASgIEhQKDGlzX3N1c3BlY3RlZBgEIAEoCCIQCg5NZXRyaWNzUmVxdWVzdCJYCg9NZXRyaWNzUmVzcG9uc2USDAoEbm9kZRgBIAEoCRINCgVhdF9tcxgCIAEoBBIoCgdzYW1wbGVzGAMgAygLMhcucmVqb2luLnYxLk1ldHJpY1NhbXBsZSKPAQoMTWV0cmljU2FtcGxlEgwKBG5hbWUYASABKAkSMwoGbGFiZWxzGAIgAygLMiMucmVqb2luLnYxLk1ldHJpY1NhbXBsZS5MYWJlbHNFbnRyeRINCgV2YWx1ZRgDIAEoARotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIg0KC1JpbmdSZXF1ZXN0IroBCgxSaW5nUmVzcG9uc2USIgoHbWVtYmVycxgBIAMoCzIRLnJlam9pbi52MS5NZW1iZXISJQoKcGFydGl0aW9ucxgCIAMoCzIRLnJlam9pbi52MS5Pd25lcnMSEQoJcmluZ19oYXNoGAMgASgEEhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoDRIMCgRub2RlGAUgASgJEg4KBm9yaWdpbhgGIAEoCRIVCg10b2tlbl90aW1lX21zGAcgASgEIlYKBk1lbWJlchIMCgRub2RlGAEgASgJEg4KBndlaWdodBgCIAEoDRIMCgR6b25lGAMgASgJEg8KB2FkZHJlc3MYBCABKAkSDwoHcHJvY2VzcxgFIAEoBiI7CgZPd25lcnMSDQoFbm9kZXMYASADKAkSDgoGZnV0dXJlGAIgAygJEhIKCnpvbmVfbm9kZXMYAyADKAkiNAoVUHJlZmVyZW5jZUxpc3RSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwicQoWUHJlZmVyZW5jZUxpc3RSZXNwb25zZRIRCglwYXJ0aXRpb24YASABKA0SDQoFbm9kZXMYAiADKAkSCQoBbhgDIAEoDRIPCgdwZW5kaW5nGAQgAygJEhkKEXJlcGxpY2FzX3Blcl96b25lGAUgASgNIjEKEkxvY2FsUmVjb3JkUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIowBChNMb2NhbFJlY29yZFJlc3BvbnNlEiQKCHNpYmxpbmdzGAEgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYAiABKAQSDgoGYWN0b3JzGAMgASgNEioKCHJldGFpbmVkGAQgAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2UiowEKDVJldGFpbmVkTWVyZ2USCwoDZG90GAEgASgJEhEKCW1lcmdlZF9ieRgCIAEoCRIUCgxtZXJnZWRfYXRfbXMYAyABKAQSIgoGaW5wdXRzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSDQoFZXBvY2gYBSABKAQSDAoEZnVlbBgGIAEoBBIMCgRub2RlGAcgASgJEg0KBXNob3duGAggASgNIhAKDk1lbWJlcnNSZXF1ZXN0IpQDCg9NZW1iZXJzUmVzcG9uc2USIgoFbm9kZXMYASADKAsyEy5yZWpvaW4udjEuTm9kZUluZm8SDwoHdmVyc2lvbhgCIAEoBBIZChFwYXJ0aXRpb25zX21vdmluZxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEiMKA2xvZxgFIAMoCzIWLnJlam9pbi52MS5DaGFuZ2VFbnRyeRIrCgZwb2xpY3kYBiABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeRIXCg9jbHVzdGVyX3ZlcnNpb24YByABKA0SFAoMdW5rbm93bl9yb3dzGAggASgNEhYKDm5vZGVzX2RyYWluaW5nGAkgAygJEgwKBG5vZGUYCiABKAkSFwoPcGFydGl0aW9uc19sb3N0GAsgASgNEhQKDHBvbGljeV9ob2xkcxgMIAMoCRIZChFub2Rlc19jYXRjaGluZ191cBgNIAMoCRImCglvYnN0YWNsZXMYDiADKAsyEy5yZWpvaW4udjEuT2JzdGFjbGUiqQMKCE5vZGVJbmZvEgwKBG5vZGUYASABKAkSHQoEcm9sZRgCIAEoDjIPLnJlam9pbi52MS5Sb2xlEg4KBndlaWdodBgDIAEoDRIMCgR6b25lGAQgASgJEhQKDHBlZXJfYWRkcmVzcxgFIAEoCRIWCg5jbGllbnRfYWRkcmVzcxgGIAEoCRIUCgxpc19jb25uZWN0ZWQYByABKAgSGAoQcGFydGl0aW9uc19maXJzdBgIIAEoDRIXCg9wYXJ0aXRpb25zX2hlbGQYCSABKA0SKgoMc3VzcGVjdGVkX2J5GAogAygLMhQucmVqb2luLnYxLlN1c3BpY2lvbhIUCgxwcm90b2NvbF9taW4YCyABKA0SFAoMcHJvdG9jb2xfbWF4GAwgASgNEhAKCGRlcGFydGVkGA0gASgJEhoKEnBhcnRpdGlvbnNfYXdhaXRlZBgOIAEoDRIUCgxpc19yZWFkX29ubHkYDyABKAgSDwoHcHJvY2VzcxgQIAEoBhIcChRwYXJ0aXRpb25zX3JlZmlsbGluZxgRIAEoDRIQCghhaWxtZW50cxgSIAMoCSIwCglTdXNwaWNpb24SEAoIb2JzZXJ2ZXIYASABKAkSEQoJbWlzc2VkX21zGAIgASgEIk4KC0NoYW5nZUVudHJ5Eg8KB3ZlcnNpb24YASABKAQSFAoMaXNzdWVkX2F0X21zGAIgASgEEgoKAmJ5GAMgASgJEgwKBHdoYXQYBCABKAkiTwoQTWVtYmVyc2hpcFBvbGljeRIRCglhdXRvX2pvaW4YASABKAgSGAoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBBIOCgZwYXVzZWQYAyABKAgijAEKEFNldFBvbGljeVJlcXVlc3QSFgoJYXV0b19qb2luGAEgASgISACIAQESHQoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBEgBiAEBEhMKBnBhdXNlZBgDIAEoCEgCiAEBQgwKCl9hdXRvX2pvaW5CEwoRX3JlcGxhY2VfYWZ0ZXJfbXNCCQoHX3BhdXNlZCJmChFTZXRQb2xpY3lSZXNwb25zZRIrCgZwb2xpY3kYASABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeUoECAIQA0oECAMQBFIQcmVwbGFjZV9hZnRlcl9tc1IGcGF1c2VkIlIKBlJlc2l6ZRIMCgRub2RlGAEgASgJEhMKBndlaWdodBgCIAEoDUgAiAEBEhEKBHpvbmUYAyABKAlIAYgBAUIJCgdfd2VpZ2h0QgcKBV96b25lIv4CCg1DaGFuZ2VSZXF1ZXN0EiAKBGpvaW4YASABKAsyEC5yZWpvaW4udjEuTm9kZXNIABIPCgVsZWF2ZRgCIAEoCUgAEhAKBnJlbW92ZRgDIAEoCUgAEikKB3JlcGxhY2UYBCABKAsyFi5yZWpvaW4udjEuUmVwbGFjZW1lbnRIABIjCgZyZXNpemUYBSABKAsyES5yZWpvaW4udjEuUmVzaXplSAASEAoGY2FuY2VsGAYgASgISAASKgoKam9pbl9ncm91cBgKIAEoCzIULnJlam9pbi52MS5Ob2RlR3JvdXBIABIrCgtsZWF2ZV9ncm91cBgLIAEoCzIULnJlam9pbi52MS5Ob2RlR3JvdXBIABIsCgxyZW1vdmVfZ3JvdXAYDCABKAsyFC5yZWpvaW4udjEuTm9kZUdyb3VwSAASDgoGY29tbWl0GAcgASgIEhgKEGV4cGVjdGVkX3ZlcnNpb24YCCABKAQSDQoFZm9yY2UYCSABKAhCBgoEd2lzaCIWCgVOb2RlcxINCgVub2RlcxgBIAMoCSIoCglOb2RlR3JvdXASDQoFbm9kZXMYASADKAkSDAoEem9uZRgCIAEoCSIoCgtSZXBsYWNlbWVudBIMCgRnb25lGAEgASgJEgsKA25ldxgCIAEoCSKlAQoOQ2hhbmdlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIMCgR3aGF0GAIgASgJEiAKBnNoYXJlcxgDIAMoCzIQLnJlam9pbi52MS5TaGFyZRIUCgxjb3BpZXNfbW92ZWQYBCABKA0SFAoMY29waWVzX3RvdGFsGAUgASgNEhQKDGlzX2NvbW1pdHRlZBgGIAEoCBIQCgh3YXJuaW5ncxgHIAMoCSJECgVTaGFyZRIMCgRub2RlGAEgASgJEg4KBmJlZm9yZRgCIAEoDRINCgVhZnRlchgDIAEoDRIOCgZnYWluZWQYBCABKA0iIQoSQW50aUVudHJvcHlSZXF1ZXN0EgsKA25vdxgBIAEoCCK6AQoTQW50aUVudHJvcHlSZXNwb25zZRIXCg9yb3VuZHNfZmluaXNoZWQYASABKAQSFgoOZmluaXNoZWRfYXRfbXMYAiABKAQSFQoNa2V5c19yZXBhaXJlZBgDIAEoBBIRCglleGNoYW5nZXMYBCABKAQSGAoQZXhjaGFuZ2VzX2ZhaWxlZBgFIAEoBBIWCg5pc19pbl9wcm9ncmVzcxgGIAEoCBIWCg5leGNoYW5nZXNfbGVmdBgHIAEoBCIOCgxIaW50c1JlcXVlc3QiNgoNSGludHNSZXNwb25zZRIlCgVob21lcxgBIAMoCzIWLnJlam9pbi52MS5IaW50c09mSG9tZSJNCgtIaW50c09mSG9tZRIMCgRob21lGAEgASgJEg0KBWNvdW50GAIgASgEEg0KBWJ5dGVzGAMgASgEEhIKCndhaXRpbmdfbXMYBCABKAQiEgoQVHJhbnNmZXJzUmVxdWVzdCI7ChFUcmFuc2ZlcnNSZXNwb25zZRImCgl0cmFuc2ZlcnMYASADKAsyEy5yZWpvaW4udjEuVHJhbnNmZXIitgEKCFRyYW5zZmVyEhEKCXBhcnRpdGlvbhgBIAEoDRInCgVzdGFnZRgCIAEoDjIYLnJlam9pbi52MS5UcmFuc2ZlclN0YWdlEhIKCmtleXNfbW92ZWQYAyABKAQSGAoQY29tcGFyaXNvbnNfZG9uZRgEIAEoBBIYChBjb21wYXJpc29uc19sZWZ0GAUgASgEEhAKCGZhaWx1cmVzGAYgASgEEhQKDGxhc3RfZmFpbHVyZRgHIAEoCSIaCgtSZWFwUmVxdWVzdBILCgNub3cYASABKAgioAEKDFJlYXBSZXNwb25zZRIWCg53YWxrc19maW5pc2hlZBgBIAEoBBISCgppc193YWxraW5nGAIgASgIEg8KB3BlbmRpbmcYAyABKAQSDwoHZ3JhbnRlZBgEIAEoBBIPCgdyZWZ1c2VkGAUgASgEEhkKEXRvbWJzdG9uZXNfcmVhcGVkGAYgASgEEhYKDmFjdG9yc19yZXRpcmVkGAcgASgEIi0KDkV4cGxhaW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwivwIKD0V4cGxhaW5SZXNwb25zZRIMCgRub2RlGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIJCgFuGAMgASgNEigKCHJlcGxpY2FzGAQgAygLMhYucmVqb2luLnYxLlJlcGxpY2FWaWV3EiYKBmFuc3dlchgFIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZRISCgp1bmFuc3dlcmVkGAYgASgJEhAKCGlzX2VxdWFsGAcgASgIEikKCWNvbmZsaWN0cxgIIAMoCzIWLnJlam9pbi52MS5GaWVsZFZhbHVlcxInCgdyZW1vdmVkGAkgAygLMhYucmVqb2luLnYxLkZpZWxkVmFsdWVzEhAKCHdhcm5pbmdzGAogAygJEiIKCHZhcmlhbnRzGAsgAygLMhAucmVqb2luLnYxLlZhbHVlIksKC0ZpZWxkVmFsdWVzEgwKBHBhdGgYASABKAkSDgoGdmFsdWVzGAIgAygJEhMKBmNob3NlbhgDIAEoCUgAiAEBQgkKB19jaG9zZW4imAIKC1JlcGxpY2FWaWV3EgwKBG5vZGUYASABKAkSJAoEcm9sZRgCIAEoDjIWLnJlam9pbi52MS5SZXBsaWNhUm9sZRIRCgl1bnJlYWNoZWQYAyABKAkSJAoIc2libGluZ3MYBCADKAsyEi5yZWpvaW4udjEuU2libGluZxITCgtvYmplY3RfaGFzaBgFIAEoBBIOCgZhY3RvcnMYBiABKA0SDQoFYWN0b3IYByABKAkSKgoIcmV0YWluZWQYCCADKAsyGC5yZWpvaW4udjEuUmV0YWluZWRNZXJnZRIiCgVoaW50cxgJIAMoCzITLnJlam9pbi52MS5IaW50VmlldxIMCgR6b25lGAsgASgJSgQIChALUgRzZWF0Ij4KCEhpbnRWaWV3EgwKBGhvbWUYASABKAkSJAoIc2libGluZ3MYAiADKAsyEi5yZWpvaW4udjEuU2libGluZyIbCgxTY3J1YlJlcXVlc3QSCwoDbm93GAEgASgIImsKDVNjcnViUmVzcG9uc2USFgoOd2Fsa3NfZmluaXNoZWQYASABKAQSEgoKaXNfd2Fsa2luZxgCIAEoCBINCgVpdGVtcxgDIAEoBBIPCgdjb3JydXB0GAQgASgEEg4KBmZhaWxlZBgFIAEoCSIiChFBY2NlcHRMb3NzUmVxdWVzdBINCgVmb3JjZRgBIAEoCCKsAQoSQWNjZXB0TG9zc1Jlc3BvbnNlEkoKD3BhcnRpdGlvbnNfbG9zdBgBIAMoCzIxLnJlam9pbi52MS5BY2NlcHRMb3NzUmVzcG9uc2UuUGFydGl0aW9uc0xvc3RFbnRyeRITCgtpc19hY2NlcHRlZBgCIAEoCBo1ChNQYXJ0aXRpb25zTG9zdEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDToCOAEqiwEKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTUVNQkVSEAESEAoMUk9MRV9KT0lOSU5HEAISEAoMUk9MRV9MRUFWSU5HEAMSFgoSUk9MRV9XQU5UU19UT19KT0lOEAQSDQoJUk9MRV9QQVNUEAUSEQoNUk9MRV9EUkFJTklORxAGKqEBCg1UcmFuc2ZlclN0YWdlEh4KGlRSQU5TRkVSX1NUQUdFX1VOU1BFQ0lGSUVEEAASGgoWVFJBTlNGRVJfU1RBR0VfQ09QWUlORxABEhkKFVRSQU5TRkVSX1NUQUdFX0NPUElFRBACEhwKGFRSQU5TRkVSX1NUQUdFX1JFTEVBU0lORxADEhsKF1RSQU5TRkVSX1NUQUdFX1JFTEVBU0VEEAQqegoLUmVwbGljYVJvbGUSHAoYUkVQTElDQV9ST0xFX1VOU1BFQ0lGSUVEEAASGAoUUkVQTElDQV9ST0xFX1BSSU1BUlkQARIZChVSRVBMSUNBX1JPTEVfRkFMTEJBQ0sQAhIYChRSRVBMSUNBX1JPTEVfUEVORElORxADMokJCgdDbHVzdGVyEkUKBlN0YXR1cxIYLnJlam9pbi52MS5TdGF0dXNSZXF1ZXN0GhkucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlIgbq4BgCCAESSAoHTWV0cmljcxIZLnJlam9pbi52MS5NZXRyaWNzUmVxdWVzdBoaLnJlam9pbi52MS5NZXRyaWNzUmVzcG9uc2UiBurgGAIIARI/CgRSaW5nEhYucmVqb2luLnYxLlJpbmdSZXF1ZXN0GhcucmVqb2luLnYxLlJpbmdSZXNwb25zZSIG6uAYAggBEl0KDlByZWZlcmVuY2VMaXN0EiAucmVqb2luLnYxLlByZWZlcmVuY2VMaXN0UmVxdWVzdBohLnJlam9pbi52MS5QcmVmZXJlbmNlTGlzdFJlc3BvbnNlIgbq4BgCEAESSAoHTWVtYmVycxIZLnJlam9pbi52MS5NZW1iZXJzUmVxdWVzdBoaLnJlam9pbi52MS5NZW1iZXJzUmVzcG9uc2UiBurgGAIIARJHCgZDaGFuZ2USGC5yZWpvaW4udjEuQ2hhbmdlUmVxdWVzdBoZLnJlam9pbi52MS5DaGFuZ2VSZXNwb25zZSII6uAYBDgBKAESUAoJU2V0UG9saWN5EhsucmVqb2luLnYxLlNldFBvbGljeVJlcXVlc3QaHC5yZWpvaW4udjEuU2V0UG9saWN5UmVzcG9uc2UiCOrgGAQ4ASgBElMKCkFjY2VwdExvc3MSHC5yZWpvaW4udjEuQWNjZXB0TG9zc1JlcXVlc3QaHS5yZWpvaW4udjEuQWNjZXB0TG9zc1Jlc3BvbnNlIgjq4BgEOAEoARJUCgtMb2NhbFJlY29yZBIdLnJlam9pbi52MS5Mb2NhbFJlY29yZFJlcXVlc3QaHi5yZWpvaW4udjEuTG9jYWxSZWNvcmRSZXNwb25zZSIG6uAYAhgBElYKC0FudGlFbnRyb3B5Eh0ucmVqb2luLnYxLkFudGlFbnRyb3B5UmVxdWVzdBoeLnJlam9pbi52MS5BbnRpRW50cm9weVJlc3BvbnNlIgjq4BgEOAEoARJCCgVIaW50cxIXLnJlam9pbi52MS5IaW50c1JlcXVlc3QaGC5yZWpvaW4udjEuSGludHNSZXNwb25zZSIG6uAYAigBEk4KCVRyYW5zZmVycxIbLnJlam9pbi52MS5UcmFuc2ZlcnNSZXF1ZXN0GhwucmVqb2luLnYxLlRyYW5zZmVyc1Jlc3BvbnNlIgbq4BgCKAESQQoEUmVhcBIWLnJlam9pbi52MS5SZWFwUmVxdWVzdBoXLnJlam9pbi52MS5SZWFwUmVzcG9uc2UiCOrgGAQ4ASgBEkgKB0V4cGxhaW4SGS5yZWpvaW4udjEuRXhwbGFpblJlcXVlc3QaGi5yZWpvaW4udjEuRXhwbGFpblJlc3BvbnNlIgbq4BgCGAESRAoFU2NydWISFy5yZWpvaW4udjEuU2NydWJSZXF1ZXN0GhgucmVqb2luLnYxLlNjcnViUmVzcG9uc2UiCOrgGAQ4ASgBYgZwcm90bzM", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
+export const file_rejoin_v1_cluster: GenFile =
+  /*@__PURE__*/
+  fileDesc(
+    "ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3QikwQKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlEjMKBXVzYWdlGAwgAygLMiQucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLlVzYWdlRW50cnkSJgoJb2JzdGFjbGVzGA0gAygLMhMucmVqb2luLnYxLk9ic3RhY2xlEhAKCHdhcm5pbmdzGA4gAygJGi8KDUNvdW50ZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ARpECgpVc2FnZUVudHJ5EgsKA2tleRgBIAEoCRIlCgV2YWx1ZRgCIAEoCzIWLnJlam9pbi52MS5CdWNrZXRVc2FnZToCOAEiZwoIT2JzdGFjbGUSDAoEbm9kZRgBIAEoCRINCgVjYXVzZRgCIAEoCRIOCgZkZWxheXMYAyADKAkSDgoGcmVhc29uGAQgASgJEg4KBmVmZmVjdBgFIAEoCRIOCgZyZW1lZHkYBiABKAkiZwoIU2hvcnRhZ2USDgoGYnVja2V0GAEgASgJEgkKAW4YAiABKA0SEgoKcGFydGl0aW9ucxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEhIKCm93bmVyc19taW4YBSABKA0iUQoEUGVlchIMCgRub2RlGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSFAoMaXNfY29ubmVjdGVkGAMgASgIEhQKDGlzX3N1c3BlY3RlZBgEIAEoCCIQCg5NZXRyaWNzUmVxdWVzdCJYCg9NZXRyaWNzUmVzcG9uc2USDAoEbm9kZRgBIAEoCRINCgVhdF9tcxgCIAEoBBIoCgdzYW1wbGVzGAMgAygLMhcucmVqb2luLnYxLk1ldHJpY1NhbXBsZSKPAQoMTWV0cmljU2FtcGxlEgwKBG5hbWUYASABKAkSMwoGbGFiZWxzGAIgAygLMiMucmVqb2luLnYxLk1ldHJpY1NhbXBsZS5MYWJlbHNFbnRyeRINCgV2YWx1ZRgDIAEoARotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIg0KC1JpbmdSZXF1ZXN0IroBCgxSaW5nUmVzcG9uc2USIgoHbWVtYmVycxgBIAMoCzIRLnJlam9pbi52MS5NZW1iZXISJQoKcGFydGl0aW9ucxgCIAMoCzIRLnJlam9pbi52MS5Pd25lcnMSEQoJcmluZ19oYXNoGAMgASgEEhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoDRIMCgRub2RlGAUgASgJEg4KBm9yaWdpbhgGIAEoCRIVCg10b2tlbl90aW1lX21zGAcgASgEIlYKBk1lbWJlchIMCgRub2RlGAEgASgJEg4KBndlaWdodBgCIAEoDRIMCgR6b25lGAMgASgJEg8KB2FkZHJlc3MYBCABKAkSDwoHcHJvY2VzcxgFIAEoBiI7CgZPd25lcnMSDQoFbm9kZXMYASADKAkSDgoGZnV0dXJlGAIgAygJEhIKCnpvbmVfbm9kZXMYAyADKAkiNAoVUHJlZmVyZW5jZUxpc3RSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwicQoWUHJlZmVyZW5jZUxpc3RSZXNwb25zZRIRCglwYXJ0aXRpb24YASABKA0SDQoFbm9kZXMYAiADKAkSCQoBbhgDIAEoDRIPCgdwZW5kaW5nGAQgAygJEhkKEXJlcGxpY2FzX3Blcl96b25lGAUgASgNIjEKEkxvY2FsUmVjb3JkUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIowBChNMb2NhbFJlY29yZFJlc3BvbnNlEiQKCHNpYmxpbmdzGAEgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYAiABKAQSDgoGYWN0b3JzGAMgASgNEioKCHJldGFpbmVkGAQgAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2UiowEKDVJldGFpbmVkTWVyZ2USCwoDZG90GAEgASgJEhEKCW1lcmdlZF9ieRgCIAEoCRIUCgxtZXJnZWRfYXRfbXMYAyABKAQSIgoGaW5wdXRzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSDQoFZXBvY2gYBSABKAQSDAoEZnVlbBgGIAEoBBIMCgRub2RlGAcgASgJEg0KBXNob3duGAggASgNIhAKDk1lbWJlcnNSZXF1ZXN0IpQDCg9NZW1iZXJzUmVzcG9uc2USIgoFbm9kZXMYASADKAsyEy5yZWpvaW4udjEuTm9kZUluZm8SDwoHdmVyc2lvbhgCIAEoBBIZChFwYXJ0aXRpb25zX21vdmluZxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEiMKA2xvZxgFIAMoCzIWLnJlam9pbi52MS5DaGFuZ2VFbnRyeRIrCgZwb2xpY3kYBiABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeRIXCg9jbHVzdGVyX3ZlcnNpb24YByABKA0SFAoMdW5rbm93bl9yb3dzGAggASgNEhYKDm5vZGVzX2RyYWluaW5nGAkgAygJEgwKBG5vZGUYCiABKAkSFwoPcGFydGl0aW9uc19sb3N0GAsgASgNEhQKDHBvbGljeV9ob2xkcxgMIAMoCRIZChFub2Rlc19jYXRjaGluZ191cBgNIAMoCRImCglvYnN0YWNsZXMYDiADKAsyEy5yZWpvaW4udjEuT2JzdGFjbGUiqQMKCE5vZGVJbmZvEgwKBG5vZGUYASABKAkSHQoEcm9sZRgCIAEoDjIPLnJlam9pbi52MS5Sb2xlEg4KBndlaWdodBgDIAEoDRIMCgR6b25lGAQgASgJEhQKDHBlZXJfYWRkcmVzcxgFIAEoCRIWCg5jbGllbnRfYWRkcmVzcxgGIAEoCRIUCgxpc19jb25uZWN0ZWQYByABKAgSGAoQcGFydGl0aW9uc19maXJzdBgIIAEoDRIXCg9wYXJ0aXRpb25zX2hlbGQYCSABKA0SKgoMc3VzcGVjdGVkX2J5GAogAygLMhQucmVqb2luLnYxLlN1c3BpY2lvbhIUCgxwcm90b2NvbF9taW4YCyABKA0SFAoMcHJvdG9jb2xfbWF4GAwgASgNEhAKCGRlcGFydGVkGA0gASgJEhoKEnBhcnRpdGlvbnNfYXdhaXRlZBgOIAEoDRIUCgxpc19yZWFkX29ubHkYDyABKAgSDwoHcHJvY2VzcxgQIAEoBhIcChRwYXJ0aXRpb25zX3JlZmlsbGluZxgRIAEoDRIQCghhaWxtZW50cxgSIAMoCSIwCglTdXNwaWNpb24SEAoIb2JzZXJ2ZXIYASABKAkSEQoJbWlzc2VkX21zGAIgASgEIk4KC0NoYW5nZUVudHJ5Eg8KB3ZlcnNpb24YASABKAQSFAoMaXNzdWVkX2F0X21zGAIgASgEEgoKAmJ5GAMgASgJEgwKBHdoYXQYBCABKAkiTwoQTWVtYmVyc2hpcFBvbGljeRIRCglhdXRvX2pvaW4YASABKAgSGAoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBBIOCgZwYXVzZWQYAyABKAgijAEKEFNldFBvbGljeVJlcXVlc3QSFgoJYXV0b19qb2luGAEgASgISACIAQESHQoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBEgBiAEBEhMKBnBhdXNlZBgDIAEoCEgCiAEBQgwKCl9hdXRvX2pvaW5CEwoRX3JlcGxhY2VfYWZ0ZXJfbXNCCQoHX3BhdXNlZCJmChFTZXRQb2xpY3lSZXNwb25zZRIrCgZwb2xpY3kYASABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeUoECAIQA0oECAMQBFIQcmVwbGFjZV9hZnRlcl9tc1IGcGF1c2VkIlIKBlJlc2l6ZRIMCgRub2RlGAEgASgJEhMKBndlaWdodBgCIAEoDUgAiAEBEhEKBHpvbmUYAyABKAlIAYgBAUIJCgdfd2VpZ2h0QgcKBV96b25lIv4CCg1DaGFuZ2VSZXF1ZXN0EiAKBGpvaW4YASABKAsyEC5yZWpvaW4udjEuTm9kZXNIABIPCgVsZWF2ZRgCIAEoCUgAEhAKBnJlbW92ZRgDIAEoCUgAEikKB3JlcGxhY2UYBCABKAsyFi5yZWpvaW4udjEuUmVwbGFjZW1lbnRIABIjCgZyZXNpemUYBSABKAsyES5yZWpvaW4udjEuUmVzaXplSAASEAoGY2FuY2VsGAYgASgISAASKgoKam9pbl9ncm91cBgKIAEoCzIULnJlam9pbi52MS5Ob2RlR3JvdXBIABIrCgtsZWF2ZV9ncm91cBgLIAEoCzIULnJlam9pbi52MS5Ob2RlR3JvdXBIABIsCgxyZW1vdmVfZ3JvdXAYDCABKAsyFC5yZWpvaW4udjEuTm9kZUdyb3VwSAASDgoGY29tbWl0GAcgASgIEhgKEGV4cGVjdGVkX3ZlcnNpb24YCCABKAQSDQoFZm9yY2UYCSABKAhCBgoEd2lzaCIWCgVOb2RlcxINCgVub2RlcxgBIAMoCSIoCglOb2RlR3JvdXASDQoFbm9kZXMYASADKAkSDAoEem9uZRgCIAEoCSIoCgtSZXBsYWNlbWVudBIMCgRnb25lGAEgASgJEgsKA25ldxgCIAEoCSKlAQoOQ2hhbmdlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIMCgR3aGF0GAIgASgJEiAKBnNoYXJlcxgDIAMoCzIQLnJlam9pbi52MS5TaGFyZRIUCgxjb3BpZXNfbW92ZWQYBCABKA0SFAoMY29waWVzX3RvdGFsGAUgASgNEhQKDGlzX2NvbW1pdHRlZBgGIAEoCBIQCgh3YXJuaW5ncxgHIAMoCSJECgVTaGFyZRIMCgRub2RlGAEgASgJEg4KBmJlZm9yZRgCIAEoDRINCgVhZnRlchgDIAEoDRIOCgZnYWluZWQYBCABKA0iIQoSQW50aUVudHJvcHlSZXF1ZXN0EgsKA25vdxgBIAEoCCK6AQoTQW50aUVudHJvcHlSZXNwb25zZRIXCg9yb3VuZHNfZmluaXNoZWQYASABKAQSFgoOZmluaXNoZWRfYXRfbXMYAiABKAQSFQoNa2V5c19yZXBhaXJlZBgDIAEoBBIRCglleGNoYW5nZXMYBCABKAQSGAoQZXhjaGFuZ2VzX2ZhaWxlZBgFIAEoBBIWCg5pc19pbl9wcm9ncmVzcxgGIAEoCBIWCg5leGNoYW5nZXNfbGVmdBgHIAEoBCIOCgxIaW50c1JlcXVlc3QiNgoNSGludHNSZXNwb25zZRIlCgVob21lcxgBIAMoCzIWLnJlam9pbi52MS5IaW50c09mSG9tZSJNCgtIaW50c09mSG9tZRIMCgRob21lGAEgASgJEg0KBWNvdW50GAIgASgEEg0KBWJ5dGVzGAMgASgEEhIKCndhaXRpbmdfbXMYBCABKAQiEgoQVHJhbnNmZXJzUmVxdWVzdCI7ChFUcmFuc2ZlcnNSZXNwb25zZRImCgl0cmFuc2ZlcnMYASADKAsyEy5yZWpvaW4udjEuVHJhbnNmZXIitgEKCFRyYW5zZmVyEhEKCXBhcnRpdGlvbhgBIAEoDRInCgVzdGFnZRgCIAEoDjIYLnJlam9pbi52MS5UcmFuc2ZlclN0YWdlEhIKCmtleXNfbW92ZWQYAyABKAQSGAoQY29tcGFyaXNvbnNfZG9uZRgEIAEoBBIYChBjb21wYXJpc29uc19sZWZ0GAUgASgEEhAKCGZhaWx1cmVzGAYgASgEEhQKDGxhc3RfZmFpbHVyZRgHIAEoCSIaCgtSZWFwUmVxdWVzdBILCgNub3cYASABKAgioAEKDFJlYXBSZXNwb25zZRIWCg53YWxrc19maW5pc2hlZBgBIAEoBBISCgppc193YWxraW5nGAIgASgIEg8KB3BlbmRpbmcYAyABKAQSDwoHZ3JhbnRlZBgEIAEoBBIPCgdyZWZ1c2VkGAUgASgEEhkKEXRvbWJzdG9uZXNfcmVhcGVkGAYgASgEEhYKDmFjdG9yc19yZXRpcmVkGAcgASgEIi0KDkV4cGxhaW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwivwIKD0V4cGxhaW5SZXNwb25zZRIMCgRub2RlGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIJCgFuGAMgASgNEigKCHJlcGxpY2FzGAQgAygLMhYucmVqb2luLnYxLlJlcGxpY2FWaWV3EiYKBmFuc3dlchgFIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZRISCgp1bmFuc3dlcmVkGAYgASgJEhAKCGlzX2VxdWFsGAcgASgIEikKCWNvbmZsaWN0cxgIIAMoCzIWLnJlam9pbi52MS5GaWVsZFZhbHVlcxInCgdyZW1vdmVkGAkgAygLMhYucmVqb2luLnYxLkZpZWxkVmFsdWVzEhAKCHdhcm5pbmdzGAogAygJEiIKCHZhcmlhbnRzGAsgAygLMhAucmVqb2luLnYxLlZhbHVlIksKC0ZpZWxkVmFsdWVzEgwKBHBhdGgYASABKAkSDgoGdmFsdWVzGAIgAygJEhMKBmNob3NlbhgDIAEoCUgAiAEBQgkKB19jaG9zZW4imAIKC1JlcGxpY2FWaWV3EgwKBG5vZGUYASABKAkSJAoEcm9sZRgCIAEoDjIWLnJlam9pbi52MS5SZXBsaWNhUm9sZRIRCgl1bnJlYWNoZWQYAyABKAkSJAoIc2libGluZ3MYBCADKAsyEi5yZWpvaW4udjEuU2libGluZxITCgtvYmplY3RfaGFzaBgFIAEoBBIOCgZhY3RvcnMYBiABKA0SDQoFYWN0b3IYByABKAkSKgoIcmV0YWluZWQYCCADKAsyGC5yZWpvaW4udjEuUmV0YWluZWRNZXJnZRIiCgVoaW50cxgJIAMoCzITLnJlam9pbi52MS5IaW50VmlldxIMCgR6b25lGAsgASgJSgQIChALUgRzZWF0Ij4KCEhpbnRWaWV3EgwKBGhvbWUYASABKAkSJAoIc2libGluZ3MYAiADKAsyEi5yZWpvaW4udjEuU2libGluZyIbCgxTY3J1YlJlcXVlc3QSCwoDbm93GAEgASgIImsKDVNjcnViUmVzcG9uc2USFgoOd2Fsa3NfZmluaXNoZWQYASABKAQSEgoKaXNfd2Fsa2luZxgCIAEoCBINCgVpdGVtcxgDIAEoBBIPCgdjb3JydXB0GAQgASgEEg4KBmZhaWxlZBgFIAEoCSIiChFBY2NlcHRMb3NzUmVxdWVzdBINCgVmb3JjZRgBIAEoCCKsAQoSQWNjZXB0TG9zc1Jlc3BvbnNlEkoKD3BhcnRpdGlvbnNfbG9zdBgBIAMoCzIxLnJlam9pbi52MS5BY2NlcHRMb3NzUmVzcG9uc2UuUGFydGl0aW9uc0xvc3RFbnRyeRITCgtpc19hY2NlcHRlZBgCIAEoCBo1ChNQYXJ0aXRpb25zTG9zdEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDToCOAEqiwEKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTUVNQkVSEAESEAoMUk9MRV9KT0lOSU5HEAISEAoMUk9MRV9MRUFWSU5HEAMSFgoSUk9MRV9XQU5UU19UT19KT0lOEAQSDQoJUk9MRV9QQVNUEAUSEQoNUk9MRV9EUkFJTklORxAGKqEBCg1UcmFuc2ZlclN0YWdlEh4KGlRSQU5TRkVSX1NUQUdFX1VOU1BFQ0lGSUVEEAASGgoWVFJBTlNGRVJfU1RBR0VfQ09QWUlORxABEhkKFVRSQU5TRkVSX1NUQUdFX0NPUElFRBACEhwKGFRSQU5TRkVSX1NUQUdFX1JFTEVBU0lORxADEhsKF1RSQU5TRkVSX1NUQUdFX1JFTEVBU0VEEAQqegoLUmVwbGljYVJvbGUSHAoYUkVQTElDQV9ST0xFX1VOU1BFQ0lGSUVEEAASGAoUUkVQTElDQV9ST0xFX1BSSU1BUlkQARIZChVSRVBMSUNBX1JPTEVfRkFMTEJBQ0sQAhIYChRSRVBMSUNBX1JPTEVfUEVORElORxADMokJCgdDbHVzdGVyEkUKBlN0YXR1cxIYLnJlam9pbi52MS5TdGF0dXNSZXF1ZXN0GhkucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlIgbq4BgCCAESSAoHTWV0cmljcxIZLnJlam9pbi52MS5NZXRyaWNzUmVxdWVzdBoaLnJlam9pbi52MS5NZXRyaWNzUmVzcG9uc2UiBurgGAIIARI/CgRSaW5nEhYucmVqb2luLnYxLlJpbmdSZXF1ZXN0GhcucmVqb2luLnYxLlJpbmdSZXNwb25zZSIG6uAYAggBEl0KDlByZWZlcmVuY2VMaXN0EiAucmVqb2luLnYxLlByZWZlcmVuY2VMaXN0UmVxdWVzdBohLnJlam9pbi52MS5QcmVmZXJlbmNlTGlzdFJlc3BvbnNlIgbq4BgCEAESSAoHTWVtYmVycxIZLnJlam9pbi52MS5NZW1iZXJzUmVxdWVzdBoaLnJlam9pbi52MS5NZW1iZXJzUmVzcG9uc2UiBurgGAIIARJHCgZDaGFuZ2USGC5yZWpvaW4udjEuQ2hhbmdlUmVxdWVzdBoZLnJlam9pbi52MS5DaGFuZ2VSZXNwb25zZSII6uAYBDgBKAESUAoJU2V0UG9saWN5EhsucmVqb2luLnYxLlNldFBvbGljeVJlcXVlc3QaHC5yZWpvaW4udjEuU2V0UG9saWN5UmVzcG9uc2UiCOrgGAQ4ASgBElMKCkFjY2VwdExvc3MSHC5yZWpvaW4udjEuQWNjZXB0TG9zc1JlcXVlc3QaHS5yZWpvaW4udjEuQWNjZXB0TG9zc1Jlc3BvbnNlIgjq4BgEOAEoARJUCgtMb2NhbFJlY29yZBIdLnJlam9pbi52MS5Mb2NhbFJlY29yZFJlcXVlc3QaHi5yZWpvaW4udjEuTG9jYWxSZWNvcmRSZXNwb25zZSIG6uAYAhgBElYKC0FudGlFbnRyb3B5Eh0ucmVqb2luLnYxLkFudGlFbnRyb3B5UmVxdWVzdBoeLnJlam9pbi52MS5BbnRpRW50cm9weVJlc3BvbnNlIgjq4BgEOAEoARJCCgVIaW50cxIXLnJlam9pbi52MS5IaW50c1JlcXVlc3QaGC5yZWpvaW4udjEuSGludHNSZXNwb25zZSIG6uAYAigBEk4KCVRyYW5zZmVycxIbLnJlam9pbi52MS5UcmFuc2ZlcnNSZXF1ZXN0GhwucmVqb2luLnYxLlRyYW5zZmVyc1Jlc3BvbnNlIgbq4BgCKAESQQoEUmVhcBIWLnJlam9pbi52MS5SZWFwUmVxdWVzdBoXLnJlam9pbi52MS5SZWFwUmVzcG9uc2UiCOrgGAQ4ASgBEkgKB0V4cGxhaW4SGS5yZWpvaW4udjEuRXhwbGFpblJlcXVlc3QaGi5yZWpvaW4udjEuRXhwbGFpblJlc3BvbnNlIgbq4BgCGAESRAoFU2NydWISFy5yZWpvaW4udjEuU2NydWJSZXF1ZXN0GhgucmVqb2luLnYxLlNjcnViUmVzcG9uc2UiCOrgGAQ4ASgBYgZwcm90bzM",
+    [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv],
+  );
 
 /**
  * @generated from message rejoin.v1.StatusRequest
  */
-export type StatusRequest = Message<"rejoin.v1.StatusRequest"> & {
-};
+export type StatusRequest = Message<"rejoin.v1.StatusRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.StatusRequest.
  * Use `create(StatusRequestSchema)` to create a new message.
  */
-export const StatusRequestSchema: GenMessage<StatusRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 0);
+export const StatusRequestSchema: GenMessage<StatusRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 0);
 
 /**
  * @generated from message rejoin.v1.StatusResponse
@@ -130,8 +132,7 @@ export type StatusResponse = Message<"rejoin.v1.StatusResponse"> & {
  * Describes the message rejoin.v1.StatusResponse.
  * Use `create(StatusResponseSchema)` to create a new message.
  */
-export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 1);
+export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 1);
 
 /**
  * Something that delays background work. Later releases may add causes and kinds of work.
@@ -186,8 +187,7 @@ export type Obstacle = Message<"rejoin.v1.Obstacle"> & {
  * Describes the message rejoin.v1.Obstacle.
  * Use `create(ObstacleSchema)` to create a new message.
  */
-export const ObstacleSchema: GenMessage<Obstacle> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 2);
+export const ObstacleSchema: GenMessage<Obstacle> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 2);
 
 /**
  * @generated from message rejoin.v1.Shortage
@@ -225,8 +225,7 @@ export type Shortage = Message<"rejoin.v1.Shortage"> & {
  * Describes the message rejoin.v1.Shortage.
  * Use `create(ShortageSchema)` to create a new message.
  */
-export const ShortageSchema: GenMessage<Shortage> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 3);
+export const ShortageSchema: GenMessage<Shortage> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 3);
 
 /**
  * @generated from message rejoin.v1.Peer
@@ -262,21 +261,18 @@ export type Peer = Message<"rejoin.v1.Peer"> & {
  * Describes the message rejoin.v1.Peer.
  * Use `create(PeerSchema)` to create a new message.
  */
-export const PeerSchema: GenMessage<Peer> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 4);
+export const PeerSchema: GenMessage<Peer> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 4);
 
 /**
  * @generated from message rejoin.v1.MetricsRequest
  */
-export type MetricsRequest = Message<"rejoin.v1.MetricsRequest"> & {
-};
+export type MetricsRequest = Message<"rejoin.v1.MetricsRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.MetricsRequest.
  * Use `create(MetricsRequestSchema)` to create a new message.
  */
-export const MetricsRequestSchema: GenMessage<MetricsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 5);
+export const MetricsRequestSchema: GenMessage<MetricsRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 5);
 
 /**
  * @generated from message rejoin.v1.MetricsResponse
@@ -304,8 +300,7 @@ export type MetricsResponse = Message<"rejoin.v1.MetricsResponse"> & {
  * Describes the message rejoin.v1.MetricsResponse.
  * Use `create(MetricsResponseSchema)` to create a new message.
  */
-export const MetricsResponseSchema: GenMessage<MetricsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 6);
+export const MetricsResponseSchema: GenMessage<MetricsResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 6);
 
 /**
  * One line of a page for Prometheus; see docs/metrics.md. A histogram has samples `_bucket`, which are cumulative and have the
@@ -336,21 +331,18 @@ export type MetricSample = Message<"rejoin.v1.MetricSample"> & {
  * Describes the message rejoin.v1.MetricSample.
  * Use `create(MetricSampleSchema)` to create a new message.
  */
-export const MetricSampleSchema: GenMessage<MetricSample> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 7);
+export const MetricSampleSchema: GenMessage<MetricSample> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 7);
 
 /**
  * @generated from message rejoin.v1.RingRequest
  */
-export type RingRequest = Message<"rejoin.v1.RingRequest"> & {
-};
+export type RingRequest = Message<"rejoin.v1.RingRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.RingRequest.
  * Use `create(RingRequestSchema)` to create a new message.
  */
-export const RingRequestSchema: GenMessage<RingRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 8);
+export const RingRequestSchema: GenMessage<RingRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 8);
 
 /**
  * @generated from message rejoin.v1.RingResponse
@@ -408,8 +400,7 @@ export type RingResponse = Message<"rejoin.v1.RingResponse"> & {
  * Describes the message rejoin.v1.RingResponse.
  * Use `create(RingResponseSchema)` to create a new message.
  */
-export const RingResponseSchema: GenMessage<RingResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 9);
+export const RingResponseSchema: GenMessage<RingResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 9);
 
 /**
  * @generated from message rejoin.v1.Member
@@ -449,8 +440,7 @@ export type Member = Message<"rejoin.v1.Member"> & {
  * Describes the message rejoin.v1.Member.
  * Use `create(MemberSchema)` to create a new message.
  */
-export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 10);
+export const MemberSchema: GenMessage<Member> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 10);
 
 /**
  * @generated from message rejoin.v1.Owners
@@ -483,8 +473,7 @@ export type Owners = Message<"rejoin.v1.Owners"> & {
  * Describes the message rejoin.v1.Owners.
  * Use `create(OwnersSchema)` to create a new message.
  */
-export const OwnersSchema: GenMessage<Owners> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 11);
+export const OwnersSchema: GenMessage<Owners> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 11);
 
 /**
  * @generated from message rejoin.v1.PreferenceListRequest
@@ -505,7 +494,8 @@ export type PreferenceListRequest = Message<"rejoin.v1.PreferenceListRequest"> &
  * Describes the message rejoin.v1.PreferenceListRequest.
  * Use `create(PreferenceListRequestSchema)` to create a new message.
  */
-export const PreferenceListRequestSchema: GenMessage<PreferenceListRequest> = /*@__PURE__*/
+export const PreferenceListRequestSchema: GenMessage<PreferenceListRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 12);
 
 /**
@@ -548,7 +538,8 @@ export type PreferenceListResponse = Message<"rejoin.v1.PreferenceListResponse">
  * Describes the message rejoin.v1.PreferenceListResponse.
  * Use `create(PreferenceListResponseSchema)` to create a new message.
  */
-export const PreferenceListResponseSchema: GenMessage<PreferenceListResponse> = /*@__PURE__*/
+export const PreferenceListResponseSchema: GenMessage<PreferenceListResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 13);
 
 /**
@@ -570,7 +561,8 @@ export type LocalRecordRequest = Message<"rejoin.v1.LocalRecordRequest"> & {
  * Describes the message rejoin.v1.LocalRecordRequest.
  * Use `create(LocalRecordRequestSchema)` to create a new message.
  */
-export const LocalRecordRequestSchema: GenMessage<LocalRecordRequest> = /*@__PURE__*/
+export const LocalRecordRequestSchema: GenMessage<LocalRecordRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 14);
 
 /**
@@ -608,7 +600,8 @@ export type LocalRecordResponse = Message<"rejoin.v1.LocalRecordResponse"> & {
  * Describes the message rejoin.v1.LocalRecordResponse.
  * Use `create(LocalRecordResponseSchema)` to create a new message.
  */
-export const LocalRecordResponseSchema: GenMessage<LocalRecordResponse> = /*@__PURE__*/
+export const LocalRecordResponseSchema: GenMessage<LocalRecordResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 15);
 
 /**
@@ -672,21 +665,18 @@ export type RetainedMerge = Message<"rejoin.v1.RetainedMerge"> & {
  * Describes the message rejoin.v1.RetainedMerge.
  * Use `create(RetainedMergeSchema)` to create a new message.
  */
-export const RetainedMergeSchema: GenMessage<RetainedMerge> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 16);
+export const RetainedMergeSchema: GenMessage<RetainedMerge> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 16);
 
 /**
  * @generated from message rejoin.v1.MembersRequest
  */
-export type MembersRequest = Message<"rejoin.v1.MembersRequest"> & {
-};
+export type MembersRequest = Message<"rejoin.v1.MembersRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.MembersRequest.
  * Use `create(MembersRequestSchema)` to create a new message.
  */
-export const MembersRequestSchema: GenMessage<MembersRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 17);
+export const MembersRequestSchema: GenMessage<MembersRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 17);
 
 /**
  * @generated from message rejoin.v1.MembersResponse
@@ -792,8 +782,7 @@ export type MembersResponse = Message<"rejoin.v1.MembersResponse"> & {
  * Describes the message rejoin.v1.MembersResponse.
  * Use `create(MembersResponseSchema)` to create a new message.
  */
-export const MembersResponseSchema: GenMessage<MembersResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 18);
+export const MembersResponseSchema: GenMessage<MembersResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 18);
 
 /**
  * @generated from message rejoin.v1.NodeInfo
@@ -915,8 +904,7 @@ export type NodeInfo = Message<"rejoin.v1.NodeInfo"> & {
  * Describes the message rejoin.v1.NodeInfo.
  * Use `create(NodeInfoSchema)` to create a new message.
  */
-export const NodeInfoSchema: GenMessage<NodeInfo> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 19);
+export const NodeInfoSchema: GenMessage<NodeInfo> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 19);
 
 /**
  * @generated from message rejoin.v1.Suspicion
@@ -941,8 +929,7 @@ export type Suspicion = Message<"rejoin.v1.Suspicion"> & {
  * Describes the message rejoin.v1.Suspicion.
  * Use `create(SuspicionSchema)` to create a new message.
  */
-export const SuspicionSchema: GenMessage<Suspicion> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 20);
+export const SuspicionSchema: GenMessage<Suspicion> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 20);
 
 /**
  * @generated from message rejoin.v1.ChangeEntry
@@ -975,8 +962,7 @@ export type ChangeEntry = Message<"rejoin.v1.ChangeEntry"> & {
  * Describes the message rejoin.v1.ChangeEntry.
  * Use `create(ChangeEntrySchema)` to create a new message.
  */
-export const ChangeEntrySchema: GenMessage<ChangeEntry> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 21);
+export const ChangeEntrySchema: GenMessage<ChangeEntry> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 21);
 
 /**
  * @generated from message rejoin.v1.MembershipPolicy
@@ -1008,7 +994,8 @@ export type MembershipPolicy = Message<"rejoin.v1.MembershipPolicy"> & {
  * Describes the message rejoin.v1.MembershipPolicy.
  * Use `create(MembershipPolicySchema)` to create a new message.
  */
-export const MembershipPolicySchema: GenMessage<MembershipPolicy> = /*@__PURE__*/
+export const MembershipPolicySchema: GenMessage<MembershipPolicy> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 22);
 
 /**
@@ -1035,7 +1022,8 @@ export type SetPolicyRequest = Message<"rejoin.v1.SetPolicyRequest"> & {
  * Describes the message rejoin.v1.SetPolicyRequest.
  * Use `create(SetPolicyRequestSchema)` to create a new message.
  */
-export const SetPolicyRequestSchema: GenMessage<SetPolicyRequest> = /*@__PURE__*/
+export const SetPolicyRequestSchema: GenMessage<SetPolicyRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 23);
 
 /**
@@ -1054,7 +1042,8 @@ export type SetPolicyResponse = Message<"rejoin.v1.SetPolicyResponse"> & {
  * Describes the message rejoin.v1.SetPolicyResponse.
  * Use `create(SetPolicyResponseSchema)` to create a new message.
  */
-export const SetPolicyResponseSchema: GenMessage<SetPolicyResponse> = /*@__PURE__*/
+export const SetPolicyResponseSchema: GenMessage<SetPolicyResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 24);
 
 /**
@@ -1085,8 +1074,7 @@ export type Resize = Message<"rejoin.v1.Resize"> & {
  * Describes the message rejoin.v1.Resize.
  * Use `create(ResizeSchema)` to create a new message.
  */
-export const ResizeSchema: GenMessage<Resize> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 25);
+export const ResizeSchema: GenMessage<Resize> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 25);
 
 /**
  * @generated from message rejoin.v1.ChangeRequest
@@ -1095,73 +1083,83 @@ export type ChangeRequest = Message<"rejoin.v1.ChangeRequest"> & {
   /**
    * @generated from oneof rejoin.v1.ChangeRequest.wish
    */
-  wish: {
-    /**
-     * Nodes that have shown the token become members.
-     *
-     * @generated from field: rejoin.v1.Nodes join = 1;
-     */
-    value: Nodes;
-    case: "join";
-  } | {
-    /**
-     * A member hands off all its data and then leaves the cluster.
-     *
-     * @generated from field: string leave = 2;
-     */
-    value: string;
-    case: "leave";
-  } | {
-    /**
-     * A member is gone and will not come back; what it held is copied from the others.
-     *
-     * @generated from field: string remove = 3;
-     */
-    value: string;
-    case: "remove";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.Replacement replace = 4;
-     */
-    value: Replacement;
-    case: "replace";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.Resize resize = 5;
-     */
-    value: Resize;
-    case: "resize";
-  } | {
-    /**
-     * Undoes the change in progress.
-     *
-     * @generated from field: bool cancel = 6;
-     */
-    value: boolean;
-    case: "cancel";
-  } | {
-    /**
-     * As `join`, `leave` and `remove`, for several nodes or a whole zone in one change.
-     *
-     * @generated from field: rejoin.v1.NodeGroup join_group = 10;
-     */
-    value: NodeGroup;
-    case: "joinGroup";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.NodeGroup leave_group = 11;
-     */
-    value: NodeGroup;
-    case: "leaveGroup";
-  } | {
-    /**
-     * Needs `force` if the nodes hold every copy of some partition.
-     *
-     * @generated from field: rejoin.v1.NodeGroup remove_group = 12;
-     */
-    value: NodeGroup;
-    case: "removeGroup";
-  } | { case: undefined; value?: undefined };
+  wish:
+    | {
+        /**
+         * Nodes that have shown the token become members.
+         *
+         * @generated from field: rejoin.v1.Nodes join = 1;
+         */
+        value: Nodes;
+        case: "join";
+      }
+    | {
+        /**
+         * A member hands off all its data and then leaves the cluster.
+         *
+         * @generated from field: string leave = 2;
+         */
+        value: string;
+        case: "leave";
+      }
+    | {
+        /**
+         * A member is gone and will not come back; what it held is copied from the others.
+         *
+         * @generated from field: string remove = 3;
+         */
+        value: string;
+        case: "remove";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.Replacement replace = 4;
+         */
+        value: Replacement;
+        case: "replace";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.Resize resize = 5;
+         */
+        value: Resize;
+        case: "resize";
+      }
+    | {
+        /**
+         * Undoes the change in progress.
+         *
+         * @generated from field: bool cancel = 6;
+         */
+        value: boolean;
+        case: "cancel";
+      }
+    | {
+        /**
+         * As `join`, `leave` and `remove`, for several nodes or a whole zone in one change.
+         *
+         * @generated from field: rejoin.v1.NodeGroup join_group = 10;
+         */
+        value: NodeGroup;
+        case: "joinGroup";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.NodeGroup leave_group = 11;
+         */
+        value: NodeGroup;
+        case: "leaveGroup";
+      }
+    | {
+        /**
+         * Needs `force` if the nodes hold every copy of some partition.
+         *
+         * @generated from field: rejoin.v1.NodeGroup remove_group = 12;
+         */
+        value: NodeGroup;
+        case: "removeGroup";
+      }
+    | { case: undefined; value?: undefined };
 
   /**
    * False: only return the plan.
@@ -1191,8 +1189,7 @@ export type ChangeRequest = Message<"rejoin.v1.ChangeRequest"> & {
  * Describes the message rejoin.v1.ChangeRequest.
  * Use `create(ChangeRequestSchema)` to create a new message.
  */
-export const ChangeRequestSchema: GenMessage<ChangeRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 26);
+export const ChangeRequestSchema: GenMessage<ChangeRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 26);
 
 /**
  * @generated from message rejoin.v1.Nodes
@@ -1208,8 +1205,7 @@ export type Nodes = Message<"rejoin.v1.Nodes"> & {
  * Describes the message rejoin.v1.Nodes.
  * Use `create(NodesSchema)` to create a new message.
  */
-export const NodesSchema: GenMessage<Nodes> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 27);
+export const NodesSchema: GenMessage<Nodes> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 27);
 
 /**
  * The named nodes together with those of a zone.
@@ -1234,8 +1230,7 @@ export type NodeGroup = Message<"rejoin.v1.NodeGroup"> & {
  * Describes the message rejoin.v1.NodeGroup.
  * Use `create(NodeGroupSchema)` to create a new message.
  */
-export const NodeGroupSchema: GenMessage<NodeGroup> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 28);
+export const NodeGroupSchema: GenMessage<NodeGroup> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 28);
 
 /**
  * @generated from message rejoin.v1.Replacement
@@ -1258,8 +1253,7 @@ export type Replacement = Message<"rejoin.v1.Replacement"> & {
  * Describes the message rejoin.v1.Replacement.
  * Use `create(ReplacementSchema)` to create a new message.
  */
-export const ReplacementSchema: GenMessage<Replacement> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 29);
+export const ReplacementSchema: GenMessage<Replacement> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 29);
 
 /**
  * @generated from message rejoin.v1.ChangeResponse
@@ -1311,8 +1305,7 @@ export type ChangeResponse = Message<"rejoin.v1.ChangeResponse"> & {
  * Describes the message rejoin.v1.ChangeResponse.
  * Use `create(ChangeResponseSchema)` to create a new message.
  */
-export const ChangeResponseSchema: GenMessage<ChangeResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 30);
+export const ChangeResponseSchema: GenMessage<ChangeResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 30);
 
 /**
  * Copies of partitions on one node.
@@ -1347,8 +1340,7 @@ export type Share = Message<"rejoin.v1.Share"> & {
  * Describes the message rejoin.v1.Share.
  * Use `create(ShareSchema)` to create a new message.
  */
-export const ShareSchema: GenMessage<Share> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 31);
+export const ShareSchema: GenMessage<Share> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 31);
 
 /**
  * @generated from message rejoin.v1.AntiEntropyRequest
@@ -1366,7 +1358,8 @@ export type AntiEntropyRequest = Message<"rejoin.v1.AntiEntropyRequest"> & {
  * Describes the message rejoin.v1.AntiEntropyRequest.
  * Use `create(AntiEntropyRequestSchema)` to create a new message.
  */
-export const AntiEntropyRequestSchema: GenMessage<AntiEntropyRequest> = /*@__PURE__*/
+export const AntiEntropyRequestSchema: GenMessage<AntiEntropyRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 32);
 
 /**
@@ -1421,21 +1414,20 @@ export type AntiEntropyResponse = Message<"rejoin.v1.AntiEntropyResponse"> & {
  * Describes the message rejoin.v1.AntiEntropyResponse.
  * Use `create(AntiEntropyResponseSchema)` to create a new message.
  */
-export const AntiEntropyResponseSchema: GenMessage<AntiEntropyResponse> = /*@__PURE__*/
+export const AntiEntropyResponseSchema: GenMessage<AntiEntropyResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 33);
 
 /**
  * @generated from message rejoin.v1.HintsRequest
  */
-export type HintsRequest = Message<"rejoin.v1.HintsRequest"> & {
-};
+export type HintsRequest = Message<"rejoin.v1.HintsRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.HintsRequest.
  * Use `create(HintsRequestSchema)` to create a new message.
  */
-export const HintsRequestSchema: GenMessage<HintsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 34);
+export const HintsRequestSchema: GenMessage<HintsRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 34);
 
 /**
  * @generated from message rejoin.v1.HintsResponse
@@ -1453,8 +1445,7 @@ export type HintsResponse = Message<"rejoin.v1.HintsResponse"> & {
  * Describes the message rejoin.v1.HintsResponse.
  * Use `create(HintsResponseSchema)` to create a new message.
  */
-export const HintsResponseSchema: GenMessage<HintsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 35);
+export const HintsResponseSchema: GenMessage<HintsResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 35);
 
 /**
  * @generated from message rejoin.v1.HintsOfHome
@@ -1489,20 +1480,19 @@ export type HintsOfHome = Message<"rejoin.v1.HintsOfHome"> & {
  * Describes the message rejoin.v1.HintsOfHome.
  * Use `create(HintsOfHomeSchema)` to create a new message.
  */
-export const HintsOfHomeSchema: GenMessage<HintsOfHome> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 36);
+export const HintsOfHomeSchema: GenMessage<HintsOfHome> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 36);
 
 /**
  * @generated from message rejoin.v1.TransfersRequest
  */
-export type TransfersRequest = Message<"rejoin.v1.TransfersRequest"> & {
-};
+export type TransfersRequest = Message<"rejoin.v1.TransfersRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.TransfersRequest.
  * Use `create(TransfersRequestSchema)` to create a new message.
  */
-export const TransfersRequestSchema: GenMessage<TransfersRequest> = /*@__PURE__*/
+export const TransfersRequestSchema: GenMessage<TransfersRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 37);
 
 /**
@@ -1521,7 +1511,8 @@ export type TransfersResponse = Message<"rejoin.v1.TransfersResponse"> & {
  * Describes the message rejoin.v1.TransfersResponse.
  * Use `create(TransfersResponseSchema)` to create a new message.
  */
-export const TransfersResponseSchema: GenMessage<TransfersResponse> = /*@__PURE__*/
+export const TransfersResponseSchema: GenMessage<TransfersResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 38);
 
 /**
@@ -1574,8 +1565,7 @@ export type Transfer = Message<"rejoin.v1.Transfer"> & {
  * Describes the message rejoin.v1.Transfer.
  * Use `create(TransferSchema)` to create a new message.
  */
-export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 39);
+export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 39);
 
 /**
  * @generated from message rejoin.v1.ReapRequest
@@ -1593,8 +1583,7 @@ export type ReapRequest = Message<"rejoin.v1.ReapRequest"> & {
  * Describes the message rejoin.v1.ReapRequest.
  * Use `create(ReapRequestSchema)` to create a new message.
  */
-export const ReapRequestSchema: GenMessage<ReapRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 40);
+export const ReapRequestSchema: GenMessage<ReapRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 40);
 
 /**
  * @generated from message rejoin.v1.ReapResponse
@@ -1650,8 +1639,7 @@ export type ReapResponse = Message<"rejoin.v1.ReapResponse"> & {
  * Describes the message rejoin.v1.ReapResponse.
  * Use `create(ReapResponseSchema)` to create a new message.
  */
-export const ReapResponseSchema: GenMessage<ReapResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 41);
+export const ReapResponseSchema: GenMessage<ReapResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 41);
 
 /**
  * @generated from message rejoin.v1.ExplainRequest
@@ -1672,8 +1660,7 @@ export type ExplainRequest = Message<"rejoin.v1.ExplainRequest"> & {
  * Describes the message rejoin.v1.ExplainRequest.
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
-export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 42);
+export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 42);
 
 /**
  * @generated from message rejoin.v1.ExplainResponse
@@ -1758,8 +1745,7 @@ export type ExplainResponse = Message<"rejoin.v1.ExplainResponse"> & {
  * Describes the message rejoin.v1.ExplainResponse.
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
-export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 43);
+export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 43);
 
 /**
  * One field of a document. Values are JSON, cut off after 1,000 characters.
@@ -1793,8 +1779,7 @@ export type FieldValues = Message<"rejoin.v1.FieldValues"> & {
  * Describes the message rejoin.v1.FieldValues.
  * Use `create(FieldValuesSchema)` to create a new message.
  */
-export const FieldValuesSchema: GenMessage<FieldValues> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 44);
+export const FieldValuesSchema: GenMessage<FieldValues> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 44);
 
 /**
  * @generated from message rejoin.v1.ReplicaView
@@ -1863,8 +1848,7 @@ export type ReplicaView = Message<"rejoin.v1.ReplicaView"> & {
  * Describes the message rejoin.v1.ReplicaView.
  * Use `create(ReplicaViewSchema)` to create a new message.
  */
-export const ReplicaViewSchema: GenMessage<ReplicaView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 45);
+export const ReplicaViewSchema: GenMessage<ReplicaView> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 45);
 
 /**
  * A hint for the key, kept for another node.
@@ -1887,8 +1871,7 @@ export type HintView = Message<"rejoin.v1.HintView"> & {
  * Describes the message rejoin.v1.HintView.
  * Use `create(HintViewSchema)` to create a new message.
  */
-export const HintViewSchema: GenMessage<HintView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 46);
+export const HintViewSchema: GenMessage<HintView> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 46);
 
 /**
  * @generated from message rejoin.v1.ScrubRequest
@@ -1906,8 +1889,7 @@ export type ScrubRequest = Message<"rejoin.v1.ScrubRequest"> & {
  * Describes the message rejoin.v1.ScrubRequest.
  * Use `create(ScrubRequestSchema)` to create a new message.
  */
-export const ScrubRequestSchema: GenMessage<ScrubRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 47);
+export const ScrubRequestSchema: GenMessage<ScrubRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 47);
 
 /**
  * @generated from message rejoin.v1.ScrubResponse
@@ -1949,8 +1931,7 @@ export type ScrubResponse = Message<"rejoin.v1.ScrubResponse"> & {
  * Describes the message rejoin.v1.ScrubResponse.
  * Use `create(ScrubResponseSchema)` to create a new message.
  */
-export const ScrubResponseSchema: GenMessage<ScrubResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 48);
+export const ScrubResponseSchema: GenMessage<ScrubResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_cluster, 48);
 
 /**
  * @generated from message rejoin.v1.AcceptLossRequest
@@ -1968,7 +1949,8 @@ export type AcceptLossRequest = Message<"rejoin.v1.AcceptLossRequest"> & {
  * Describes the message rejoin.v1.AcceptLossRequest.
  * Use `create(AcceptLossRequestSchema)` to create a new message.
  */
-export const AcceptLossRequestSchema: GenMessage<AcceptLossRequest> = /*@__PURE__*/
+export const AcceptLossRequestSchema: GenMessage<AcceptLossRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 49);
 
 /**
@@ -1992,7 +1974,8 @@ export type AcceptLossResponse = Message<"rejoin.v1.AcceptLossResponse"> & {
  * Describes the message rejoin.v1.AcceptLossResponse.
  * Use `create(AcceptLossResponseSchema)` to create a new message.
  */
-export const AcceptLossResponseSchema: GenMessage<AcceptLossResponse> = /*@__PURE__*/
+export const AcceptLossResponseSchema: GenMessage<AcceptLossResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 50);
 
 /**
@@ -2048,8 +2031,7 @@ export enum Role {
 /**
  * Describes the enum rejoin.v1.Role.
  */
-export const RoleSchema: GenEnum<Role> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_cluster, 0);
+export const RoleSchema: GenEnum<Role> = /*@__PURE__*/ enumDesc(file_rejoin_v1_cluster, 0);
 
 /**
  * @generated from enum rejoin.v1.TransferStage
@@ -2092,8 +2074,7 @@ export enum TransferStage {
 /**
  * Describes the enum rejoin.v1.TransferStage.
  */
-export const TransferStageSchema: GenEnum<TransferStage> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_cluster, 1);
+export const TransferStageSchema: GenEnum<TransferStage> = /*@__PURE__*/ enumDesc(file_rejoin_v1_cluster, 1);
 
 /**
  * @generated from enum rejoin.v1.ReplicaRole
@@ -2127,8 +2108,7 @@ export enum ReplicaRole {
 /**
  * Describes the enum rejoin.v1.ReplicaRole.
  */
-export const ReplicaRoleSchema: GenEnum<ReplicaRole> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_cluster, 2);
+export const ReplicaRoleSchema: GenEnum<ReplicaRole> = /*@__PURE__*/ enumDesc(file_rejoin_v1_cluster, 2);
 
 /**
  * @generated from service rejoin.v1.Cluster
@@ -2143,7 +2123,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof StatusRequestSchema;
     output: typeof StatusResponseSchema;
-  },
+  };
   /**
    * The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
    * that bucket.
@@ -2154,7 +2134,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof MetricsRequestSchema;
     output: typeof MetricsResponseSchema;
-  },
+  };
   /**
    * Members, partitions and owners as the queried node knows them: all that a client needs to find the nodes of a key by itself
    * (Dynamo 6.4). The partition of a key: the first 64 bits of MD5(bucket, a zero byte, key), as a big-endian number, times the
@@ -2166,7 +2146,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof RingRequestSchema;
     output: typeof RingResponseSchema;
-  },
+  };
   /**
    * The nodes of a key, in the order in which they are asked.
    *
@@ -2176,7 +2156,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof PreferenceListRequestSchema;
     output: typeof PreferenceListResponseSchema;
-  },
+  };
   /**
    * The members, the nodes that want to join, the change in progress and past changes.
    *
@@ -2186,7 +2166,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof MembersRequestSchema;
     output: typeof MembersResponseSchema;
-  },
+  };
   /**
    * Plans a membership change, and commits it if asked to: plan, review, commit.
    *
@@ -2196,7 +2176,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof ChangeRequestSchema;
     output: typeof ChangeResponseSchema;
-  },
+  };
   /**
    * Sets the policy for automatic membership changes. Unset fields stay unchanged.
    *
@@ -2206,7 +2186,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof SetPolicyRequestSchema;
     output: typeof SetPolicyResponseSchema;
-  },
+  };
   /**
    * Shows the partitions that no member has whole, and with `force` lets their owners go on with what is left of them.
    *
@@ -2216,7 +2196,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof AcceptLossRequestSchema;
     output: typeof AcceptLossResponseSchema;
-  },
+  };
   /**
    * The queried node's own record of a key, without asking any other.
    *
@@ -2226,7 +2206,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof LocalRecordRequestSchema;
     output: typeof LocalRecordResponseSchema;
-  },
+  };
   /**
    * Reports the queried node's anti-entropy progress, and optionally starts a round.
    *
@@ -2236,7 +2216,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof AntiEntropyRequestSchema;
     output: typeof AntiEntropyResponseSchema;
-  },
+  };
   /**
    * The hints that the queried node keeps for nodes that were unreachable during a write.
    *
@@ -2246,7 +2226,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof HintsRequestSchema;
     output: typeof HintsResponseSchema;
-  },
+  };
   /**
    * The queried node's transfers while the owners of partitions change.
    *
@@ -2256,7 +2236,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof TransfersRequestSchema;
     output: typeof TransfersResponseSchema;
-  },
+  };
   /**
    * Reports the progress of tombstone garbage collection, and optionally starts a scan.
    *
@@ -2266,7 +2246,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof ReapRequestSchema;
     output: typeof ReapResponseSchema;
-  },
+  };
   /**
    * Explains a read: the key's replicas, the data on each, and the policy's current result. Past values, such as those of the merge
    * log, are shown only to a caller who also has the role `plugin`.
@@ -2277,7 +2257,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof ExplainRequestSchema;
     output: typeof ExplainResponseSchema;
-  },
+  };
   /**
    * Reports the queried node's scrub, which reads all stored data, and optionally starts one.
    *
@@ -2287,7 +2267,5 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof ScrubRequestSchema;
     output: typeof ScrubResponseSchema;
-  },
-}> = /*@__PURE__*/
-  serviceDesc(file_rejoin_v1_cluster, 0);
-
+  };
+}> = /*@__PURE__*/ serviceDesc(file_rejoin_v1_cluster, 0);

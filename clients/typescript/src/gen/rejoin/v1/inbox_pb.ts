@@ -19,8 +19,12 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file rejoin/v1/inbox.proto.
  */
-export const file_rejoin_v1_inbox: GenFile = /*@__PURE__*/
-  fileDesc("ChVyZWpvaW4vdjEvaW5ib3gucHJvdG8SCXJlam9pbi52MSKFAQoIQ29uZmxpY3QSCwoDa2V5GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEg4KBmFnZV9tcxgDIAEoBBIOCgZyZWFzb24YBCABKAkSDwoHY29udGV4dBgFIAEoDBISCgpjbGFpbWVkX2J5GAYgASgJEhUKDWNsYWltX2xlZnRfbXMYByABKAQicAoQSW5ib3hMaXN0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSFgoJcGFnZV9zaXplGAIgASgNSACIAQESEgoKcGFnZV90b2tlbhgDIAEoDBISCgphZ2VfbXNfbWluGAQgASgEQgwKCl9wYWdlX3NpemUiVAoRSW5ib3hMaXN0UmVzcG9uc2USJgoJY29uZmxpY3RzGAEgAygLMhMucmVqb2luLnYxLkNvbmZsaWN0EhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCI1ChFJbmJveFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwitQEKEkluYm94V2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoDBIlCgdyZWFjaGVkGAIgASgLMhIucmVqb2luLnYxLlJlYWNoZWRIABInCghjb25mbGljdBgDIAEoCzITLnJlam9pbi52MS5Db25mbGljdEgAEg8KBWNsZWFyGAQgASgMSAASIwoGcmVzeW5jGAUgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50ImMKEUluYm94Q2xhaW1SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFb3duZXIYAyABKAkSFQoIbGVhc2VfbXMYBCABKARIAIgBAUILCglfbGVhc2VfbXMiOwoSSW5ib3hDbGFpbVJlc3BvbnNlEiUKCGNvbmZsaWN0GAEgASgLMhMucmVqb2luLnYxLkNvbmZsaWN0ImkKE0luYm94UmVzb2x2ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIkCghyZXNvbHZlchgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEg8KB2RyeV9ydW4YBCABKAgiNwoUSW5ib3hSZXNvbHZlUmVzcG9uc2USHwoFdmFsdWUYASABKAsyEC5yZWpvaW4udjEuVmFsdWUyzQIKBUluYm94EkkKBExpc3QSGy5yZWpvaW4udjEuSW5ib3hMaXN0UmVxdWVzdBocLnJlam9pbi52MS5JbmJveExpc3RSZXNwb25zZSIG6uAYAhgBEk4KBVdhdGNoEhwucmVqb2luLnYxLkluYm94V2F0Y2hSZXF1ZXN0Gh0ucmVqb2luLnYxLkluYm94V2F0Y2hSZXNwb25zZSIG6uAYAhgBMAESTwoFQ2xhaW0SHC5yZWpvaW4udjEuSW5ib3hDbGFpbVJlcXVlc3QaHS5yZWpvaW4udjEuSW5ib3hDbGFpbVJlc3BvbnNlIgnq4BgFMgEBGAISWAoHUmVzb2x2ZRIeLnJlam9pbi52MS5JbmJveFJlc29sdmVSZXF1ZXN0Gh8ucmVqb2luLnYxLkluYm94UmVzb2x2ZVJlc3BvbnNlIgzq4BgIMgIBAjgBGANiBnByb3RvMw", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
+export const file_rejoin_v1_inbox: GenFile =
+  /*@__PURE__*/
+  fileDesc(
+    "ChVyZWpvaW4vdjEvaW5ib3gucHJvdG8SCXJlam9pbi52MSKFAQoIQ29uZmxpY3QSCwoDa2V5GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEg4KBmFnZV9tcxgDIAEoBBIOCgZyZWFzb24YBCABKAkSDwoHY29udGV4dBgFIAEoDBISCgpjbGFpbWVkX2J5GAYgASgJEhUKDWNsYWltX2xlZnRfbXMYByABKAQicAoQSW5ib3hMaXN0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSFgoJcGFnZV9zaXplGAIgASgNSACIAQESEgoKcGFnZV90b2tlbhgDIAEoDBISCgphZ2VfbXNfbWluGAQgASgEQgwKCl9wYWdlX3NpemUiVAoRSW5ib3hMaXN0UmVzcG9uc2USJgoJY29uZmxpY3RzGAEgAygLMhMucmVqb2luLnYxLkNvbmZsaWN0EhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCI1ChFJbmJveFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwitQEKEkluYm94V2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoDBIlCgdyZWFjaGVkGAIgASgLMhIucmVqb2luLnYxLlJlYWNoZWRIABInCghjb25mbGljdBgDIAEoCzITLnJlam9pbi52MS5Db25mbGljdEgAEg8KBWNsZWFyGAQgASgMSAASIwoGcmVzeW5jGAUgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50ImMKEUluYm94Q2xhaW1SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFb3duZXIYAyABKAkSFQoIbGVhc2VfbXMYBCABKARIAIgBAUILCglfbGVhc2VfbXMiOwoSSW5ib3hDbGFpbVJlc3BvbnNlEiUKCGNvbmZsaWN0GAEgASgLMhMucmVqb2luLnYxLkNvbmZsaWN0ImkKE0luYm94UmVzb2x2ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIkCghyZXNvbHZlchgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEg8KB2RyeV9ydW4YBCABKAgiNwoUSW5ib3hSZXNvbHZlUmVzcG9uc2USHwoFdmFsdWUYASABKAsyEC5yZWpvaW4udjEuVmFsdWUyzQIKBUluYm94EkkKBExpc3QSGy5yZWpvaW4udjEuSW5ib3hMaXN0UmVxdWVzdBocLnJlam9pbi52MS5JbmJveExpc3RSZXNwb25zZSIG6uAYAhgBEk4KBVdhdGNoEhwucmVqb2luLnYxLkluYm94V2F0Y2hSZXF1ZXN0Gh0ucmVqb2luLnYxLkluYm94V2F0Y2hSZXNwb25zZSIG6uAYAhgBMAESTwoFQ2xhaW0SHC5yZWpvaW4udjEuSW5ib3hDbGFpbVJlcXVlc3QaHS5yZWpvaW4udjEuSW5ib3hDbGFpbVJlc3BvbnNlIgnq4BgFMgEBGAISWAoHUmVzb2x2ZRIeLnJlam9pbi52MS5JbmJveFJlc29sdmVSZXF1ZXN0Gh8ucmVqb2luLnYxLkluYm94UmVzb2x2ZVJlc3BvbnNlIgzq4BgIMgIBAjgBGANiBnByb3RvMw",
+    [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv],
+  );
 
 /**
  * @generated from message rejoin.v1.Conflict
@@ -78,8 +82,7 @@ export type Conflict = Message<"rejoin.v1.Conflict"> & {
  * Describes the message rejoin.v1.Conflict.
  * Use `create(ConflictSchema)` to create a new message.
  */
-export const ConflictSchema: GenMessage<Conflict> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 0);
+export const ConflictSchema: GenMessage<Conflict> = /*@__PURE__*/ messageDesc(file_rejoin_v1_inbox, 0);
 
 /**
  * @generated from message rejoin.v1.InboxListRequest
@@ -116,8 +119,7 @@ export type InboxListRequest = Message<"rejoin.v1.InboxListRequest"> & {
  * Describes the message rejoin.v1.InboxListRequest.
  * Use `create(InboxListRequestSchema)` to create a new message.
  */
-export const InboxListRequestSchema: GenMessage<InboxListRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 1);
+export const InboxListRequestSchema: GenMessage<InboxListRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_inbox, 1);
 
 /**
  * @generated from message rejoin.v1.InboxListResponse
@@ -140,7 +142,8 @@ export type InboxListResponse = Message<"rejoin.v1.InboxListResponse"> & {
  * Describes the message rejoin.v1.InboxListResponse.
  * Use `create(InboxListResponseSchema)` to create a new message.
  */
-export const InboxListResponseSchema: GenMessage<InboxListResponse> = /*@__PURE__*/
+export const InboxListResponseSchema: GenMessage<InboxListResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 2);
 
 /**
@@ -164,7 +167,8 @@ export type InboxWatchRequest = Message<"rejoin.v1.InboxWatchRequest"> & {
  * Describes the message rejoin.v1.InboxWatchRequest.
  * Use `create(InboxWatchRequestSchema)` to create a new message.
  */
-export const InboxWatchRequestSchema: GenMessage<InboxWatchRequest> = /*@__PURE__*/
+export const InboxWatchRequestSchema: GenMessage<InboxWatchRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 3);
 
 /**
@@ -179,42 +183,48 @@ export type InboxWatchResponse = Message<"rejoin.v1.InboxWatchResponse"> & {
   /**
    * @generated from oneof rejoin.v1.InboxWatchResponse.event
    */
-  event: {
-    /**
-     * @generated from field: rejoin.v1.Reached reached = 2;
-     */
-    value: Reached;
-    case: "reached";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.Conflict conflict = 3;
-     */
-    value: Conflict;
-    case: "conflict";
-  } | {
-    /**
-     * A key that changed and is not in the inbox now. It need not have been there before.
-     *
-     * @generated from field: bytes clear = 4;
-     */
-    value: Uint8Array;
-    case: "clear";
-  } | {
-    /**
-     * Changes were missed: list the inbox.
-     *
-     * @generated from field: rejoin.v1.Resync resync = 5;
-     */
-    value: Resync;
-    case: "resync";
-  } | { case: undefined; value?: undefined };
+  event:
+    | {
+        /**
+         * @generated from field: rejoin.v1.Reached reached = 2;
+         */
+        value: Reached;
+        case: "reached";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.Conflict conflict = 3;
+         */
+        value: Conflict;
+        case: "conflict";
+      }
+    | {
+        /**
+         * A key that changed and is not in the inbox now. It need not have been there before.
+         *
+         * @generated from field: bytes clear = 4;
+         */
+        value: Uint8Array;
+        case: "clear";
+      }
+    | {
+        /**
+         * Changes were missed: list the inbox.
+         *
+         * @generated from field: rejoin.v1.Resync resync = 5;
+         */
+        value: Resync;
+        case: "resync";
+      }
+    | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message rejoin.v1.InboxWatchResponse.
  * Use `create(InboxWatchResponseSchema)` to create a new message.
  */
-export const InboxWatchResponseSchema: GenMessage<InboxWatchResponse> = /*@__PURE__*/
+export const InboxWatchResponseSchema: GenMessage<InboxWatchResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 4);
 
 /**
@@ -250,7 +260,8 @@ export type InboxClaimRequest = Message<"rejoin.v1.InboxClaimRequest"> & {
  * Describes the message rejoin.v1.InboxClaimRequest.
  * Use `create(InboxClaimRequestSchema)` to create a new message.
  */
-export const InboxClaimRequestSchema: GenMessage<InboxClaimRequest> = /*@__PURE__*/
+export const InboxClaimRequestSchema: GenMessage<InboxClaimRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 5);
 
 /**
@@ -267,7 +278,8 @@ export type InboxClaimResponse = Message<"rejoin.v1.InboxClaimResponse"> & {
  * Describes the message rejoin.v1.InboxClaimResponse.
  * Use `create(InboxClaimResponseSchema)` to create a new message.
  */
-export const InboxClaimResponseSchema: GenMessage<InboxClaimResponse> = /*@__PURE__*/
+export const InboxClaimResponseSchema: GenMessage<InboxClaimResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 6);
 
 /**
@@ -303,7 +315,8 @@ export type InboxResolveRequest = Message<"rejoin.v1.InboxResolveRequest"> & {
  * Describes the message rejoin.v1.InboxResolveRequest.
  * Use `create(InboxResolveRequestSchema)` to create a new message.
  */
-export const InboxResolveRequestSchema: GenMessage<InboxResolveRequest> = /*@__PURE__*/
+export const InboxResolveRequestSchema: GenMessage<InboxResolveRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 7);
 
 /**
@@ -322,7 +335,8 @@ export type InboxResolveResponse = Message<"rejoin.v1.InboxResolveResponse"> & {
  * Describes the message rejoin.v1.InboxResolveResponse.
  * Use `create(InboxResolveResponseSchema)` to create a new message.
  */
-export const InboxResolveResponseSchema: GenMessage<InboxResolveResponse> = /*@__PURE__*/
+export const InboxResolveResponseSchema: GenMessage<InboxResolveResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 8);
 
 /**
@@ -338,7 +352,7 @@ export const Inbox: GenService<{
     methodKind: "unary";
     input: typeof InboxListRequestSchema;
     output: typeof InboxListResponseSchema;
-  },
+  };
   /**
    * The state of each key that changes on the queried node, with the guarantees of `Kv.Watch`: ask every node for a whole bucket.
    *
@@ -348,7 +362,7 @@ export const Inbox: GenService<{
     methodKind: "server_streaming";
     input: typeof InboxWatchRequestSchema;
     output: typeof InboxWatchResponseSchema;
-  },
+  };
   /**
    * Takes, renews or gives up a lease on a conflict, so that two workers do not do the same work. FAILED_PRECONDITION with
    * `CLAIMED` if another owner has it, or `NO_CONFLICT`. A claim is advice and no lock: it stops no put, and is held in the memory
@@ -360,7 +374,7 @@ export const Inbox: GenService<{
     methodKind: "unary";
     input: typeof InboxClaimRequestSchema;
     output: typeof InboxClaimResponseSchema;
-  },
+  };
   /**
    * Merges the siblings with a resolver that need not be bound, and puts the result as a client would.
    *
@@ -370,7 +384,5 @@ export const Inbox: GenService<{
     methodKind: "unary";
     input: typeof InboxResolveRequestSchema;
     output: typeof InboxResolveResponseSchema;
-  },
-}> = /*@__PURE__*/
-  serviceDesc(file_rejoin_v1_inbox, 0);
-
+  };
+}> = /*@__PURE__*/ serviceDesc(file_rejoin_v1_inbox, 0);

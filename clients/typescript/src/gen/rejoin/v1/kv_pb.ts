@@ -19,8 +19,12 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file rejoin/v1/kv.proto.
  */
-export const file_rejoin_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSLTAQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESFQoNYWxsb3dfcGFydGlhbBgIIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtQgQKAl9yQgUKA19wckIICgZfcXVlcnki1AEKBVZhbHVlEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIwCghtZXRhZGF0YRgDIAMoCzIeLnJlam9pbi52MS5WYWx1ZS5NZXRhZGF0YUVudHJ5EhUKDXdyaXR0ZW5fYXRfbXMYBCABKAQSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIQCg5fZXhwaXJlc19hdF9tcyJyCgdTaWJsaW5nEgsKA2RvdBgBIAEoCRIfCgV2YWx1ZRgCIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCgl0b21ic3RvbmUYAyABKAgSEQoJbWVyZ2VkX2J5GAQgASgJEhMKC2lzX3dpdGhoZWxkGAUgASgIImMKCFJlc29sdmVkEikKCnJlc29sdXRpb24YASABKA4yFS5yZWpvaW4udjEuUmVzb2x1dGlvbhIOCgZwbHVnaW4YAiABKAkSDAoEZnVlbBgDIAEoBBIOCgZyZWFzb24YBCABKAki3gIKC0dldFJlc3BvbnNlEiAKBnZhbHVlcxgBIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSGQoRcmVwbGljYXNfYW5zd2VyZWQYBSABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAYgASgNEhEKCXJpbmdfaGFzaBgUIAEoBhIVCghhbmNlc3RvchgVIAEoDEgAiAEBEg8KB2lzX3ZpZXcYFiABKAgSFwoPaXNfcXVlcnlfYW5zd2VyGBcgASgIEg0KBXpvbmVzGB4gAygJEhYKDmlzX3VuY29uZmlybWVkGB8gASgIEhAKCHdhcm5pbmdzGCAgAygJQgsKCV9hbmNlc3RvciL4BAoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQESEgoKcmVxdWVzdF9pZBgWIAEoDBIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFyABKAgSEgoKb21pdF92YWx1ZRgYIAEoCBITCgtrZWVwX2V4cGlyeRgZIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSAWIAQESEwoLd3JpdGVfdG9rZW4YICABKAwSFwoPaXNfc29sZV9hdHRlbXB0GCEgASgIGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIECgJfd0IFCgNfcHdCCQoHX3R0bF9tc0IFCgNfZHdCEAoOX2V4cGlyZXNfYXRfbXNCDgoMX3dyaXRlX3pvbmVzIlgKFklzc3VlV3JpdGVUb2tlblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIhCgZxdW9ydW0YAyABKA4yES5yZWpvaW4udjEuUXVvcnVtIi4KF0lzc3VlV3JpdGVUb2tlblJlc3BvbnNlEhMKC3dyaXRlX3Rva2VuGAEgASgMIrICCgtQdXRSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSIAoGbWVyZ2VkGAggASgLMhAucmVqb2luLnYxLlZhbHVlEhEKCXJpbmdfaGFzaBgUIAEoBhIQCgh3YXJuaW5ncxgJIAMoCRIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEhAKCHJlcGxheWVkGBYgASgIEg0KBXpvbmVzGB4gAygJIr0DCgxBcHBseVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIRCglvcGVyYXRpb24YAyABKAwSEgoKcmVxdWVzdF9pZBgEIAEoDBIOCgF3GAUgASgNSACIAQESGwoDYWNrGAYgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgHIAEoDUgBiAEBEg8KAmR3GAggASgNSAKIAQESEwoGdHRsX21zGAkgASgESAOIAQESHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GAogASgIEhIKCm9taXRfdmFsdWUYCyABKAgSJwoJY29uZGl0aW9uGAwgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIPCgdjb250ZXh0GA0gASgMEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SGAoLd3JpdGVfem9uZXMYHyABKA1IBIgBARITCgt3cml0ZV90b2tlbhggIAEoDBIXCg9pc19zb2xlX2F0dGVtcHQYISABKAhCBAoCX3dCBQoDX3B3QgUKA19kd0IJCgdfdHRsX21zQg4KDF93cml0ZV96b25lcyLVAgoNQXBwbHlSZXNwb25zZRIeCgR2aWV3GAEgASgLMhAucmVqb2luLnYxLlZhbHVlEg8KB2NvbnRleHQYAiABKAwSEAoIcmVwbGF5ZWQYAyABKAgSGQoRcmVwbGljYXNfYW5zd2VyZWQYBCABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAUgASgNEhMKC2Nvb3JkaW5hdG9yGAYgASgJEgsKA2RvdBgHIAEoCRIQCgh3YXJuaW5ncxgJIAMoCRIUCgdjaGFuZ2VkGAogASgISACIAQESFQoNdmlld19pc19sYXRlchgLIAEoCBIQCghzaWJsaW5ncxgMIAEoDRIPCgdpc19zYXZlGA0gASgIEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEg0KBXpvbmVzGB4gAygJQgoKCF9jaGFuZ2VkIpUBCg9QcmV2aWV3UmVzcG9uc2USFQoNaXNfY29uY3VycmVudBgBIAEoCBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIgCgZtZXJnZWQYBCABKAsyEC5yZWpvaW4udjEuVmFsdWUSEAoId2FybmluZ3MYBSADKAki8gIKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEg4KAXcYBCABKA1IAIgBARIbCgNhY2sYBSABKA4yDi5yZWpvaW4udjEuQWNrEg8KAnB3GAYgASgNSAGIAQESDwoCZHcYFCABKA1IAogBARInCgljb25kaXRpb24YFSABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgWIAEoCBINCgVmb3JjZRgXIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSAOIAQESEwoLd3JpdGVfdG9rZW4YICABKAwSFwoPaXNfc29sZV9hdHRlbXB0GCEgASgIQgQKAl93QgUKA19wd0IFCgNfZHdCDgoMX3dyaXRlX3pvbmVzIu0BCg5EZWxldGVSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAMgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgEIAEoDRITCgtjb29yZGluYXRvchgFIAEoCRILCgNkb3QYBiABKAkSEQoJc3Vydml2b3JzGAcgASgNEhAKCHdhcm5pbmdzGAggAygJEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEg0KBXpvbmVzGB4gAygJIoIBCg9MaXN0S2V5c1JlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIWCglwYWdlX3NpemUYAyABKA1IAIgBARISCgpwYWdlX3Rva2VuGAQgASgMEhUKDWFsbG93X3BhcnRpYWwYBSABKAhCDAoKX3BhZ2Vfc2l6ZSJNChBMaXN0S2V5c1Jlc3BvbnNlEgwKBGtleXMYASADKAwSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgMEhIKCmlzX3BhcnRpYWwYAyABKAgiuwIKC1NjYW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSDQoFc3RhcnQYAyABKAwSCwoDZW5kGAQgASgMEhIKCmRlc2NlbmRpbmcYBSABKAgSFgoJcGFnZV9zaXplGAYgASgNSACIAQESEgoKcGFnZV90b2tlbhgHIAEoDBIRCglrZXlzX29ubHkYCCABKAgSCwoDcmF3GAkgASgIEg4KAXIYCiABKA1IAYgBARIPCgJwchgLIAEoDUgCiAEBEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SFQoNYWxsb3dfcGFydGlhbBgfIAEoCBIaChJhbGxvd19mYWlsZWRfdmlld3MYDCABKAhCDAoKX3BhZ2Vfc2l6ZUIECgJfckIFCgNfcHIicgoMU2NhblJlc3BvbnNlEiIKBWl0ZW1zGAEgAygLMhMucmVqb2luLnYxLlNjYW5JdGVtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBIRCglyaW5nX2hhc2gYFCABKAYSEgoKaXNfcGFydGlhbBgDIAEoCCKRAQoIU2Nhbkl0ZW0SCwoDa2V5GAEgASgMEiAKBnZhbHVlcxgCIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAMgASgMEiUKCHJlc29sdmVkGAQgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEg8KB2lzX3ZpZXcYBSABKAgSDQoFZXJyb3IYBiABKAkiuwEKDkNoYW5nZXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZjdXJzb3IYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESDwoHd2FpdF9tcxgEIAEoDRINCgVzbGljZRgFIAEoDRIOCgZzbGljZXMYBiABKA0SCwoDcmF3GAcgASgIEhcKCmNvbGxlY3Rpb24YCCABKAxIAYgBAUIMCgpfcGFnZV9zaXplQg0KC19jb2xsZWN0aW9uIpUBCg9DaGFuZ2VzUmVzcG9uc2USJgoHY2hhbmdlcxgBIAMoCzIVLnJlam9pbi52MS5GZWVkQ2hhbmdlEg4KBmN1cnNvchgCIAEoDBIRCgljYXVnaHRfdXAYAyABKAgSDgoGcmVzZXRzGAQgAygNEhMKC3Jlc2V0c19kb25lGAUgAygNEhIKCmNvbGxlY3Rpb24YBiABKAwi4QEKCkZlZWRDaGFuZ2USCwoDa2V5GAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRIPCgdkZWxldGVkGAMgASgIEiAKBnZhbHVlcxgEIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAUgASgMEiUKCHJlc29sdmVkGAYgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEg8KB2lzX3ZpZXcYByABKAgSDQoFZXJyb3IYCCABKAkSGAoLc3RhbGVfYXRfbXMYCSABKARIAIgBAUIOCgxfc3RhbGVfYXRfbXMigwEKEkJhdGNoQXBwbHlSZXNwb25zZRINCgVpbmRleBgBIAEoBBIsCghyZXNwb25zZRgCIAEoCzIYLnJlam9pbi52MS5BcHBseVJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySABCCQoHb3V0Y29tZSJ/ChBCYXRjaEdldFJlc3BvbnNlEg0KBWluZGV4GAEgASgEEioKCHJlc3BvbnNlGAIgASgLMhYucmVqb2luLnYxLkdldFJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySABCCQoHb3V0Y29tZSJ/ChBCYXRjaFB1dFJlc3BvbnNlEg0KBWluZGV4GAEgASgEEioKCHJlc3BvbnNlGAIgASgLMhYucmVqb2luLnYxLlB1dFJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySABCCQoHb3V0Y29tZSJvCglJdGVtRXJyb3ISDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIPCgdvdXRjb21lGAQgASgJEhMKC3dyaXRlX3Rva2VuGAUgASgJEg0KBXJldHJ5GAYgASgJIkAKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwSDgoGcHJlZml4GAMgASgMIp0BCg1XYXRjaFJlc3BvbnNlEhAKCHBvc2l0aW9uGAEgASgMEiUKB3JlYWNoZWQYAiABKAsyEi5yZWpvaW4udjEuUmVhY2hlZEgAEiUKB2NoYW5nZWQYAyABKAsyEi5yZWpvaW4udjEuQ2hhbmdlZEgAEiMKBnJlc3luYxgEIAEoCzIRLnJlam9pbi52MS5SZXN5bmNIAEIHCgVldmVudCIJCgdSZWFjaGVkIo0BCgdDaGFuZ2VkEgsKA2tleRgBIAEoDBIMCgRkb3RzGAIgAygJEhAKCHN0YW5kaW5nGAMgASgNEg8KB2lzX2xpdmUYBCABKAgSGgoNbGl2ZV91bnRpbF9tcxgFIAEoBEgAiAEBEhYKDnVuc2V0dGxlZF9kb3RzGAYgAygJQhAKDl9saXZlX3VudGlsX21zIggKBlJlc3luYypFCgZRdW9ydW0SFgoSUVVPUlVNX1VOU1BFQ0lGSUVEEAASEQoNUVVPUlVNX0dMT0JBTBABEhAKDFFVT1JVTV9MT0NBTBACKm8KClJlc29sdXRpb24SGgoWUkVTT0xVVElPTl9VTlNQRUNJRklFRBAAEhUKEVJFU09MVVRJT05fU0lOR0xFEAESFQoRUkVTT0xVVElPTl9NRVJHRUQQAhIXChNSRVNPTFVUSU9OX1NJQkxJTkdTEAMqPQoDQWNrEhMKD0FDS19VTlNQRUNJRklFRBAAEhAKDEFDS19CVUZGRVJFRBABEg8KC0FDS19EVVJBQkxFEAIqcwoJQ29uZGl0aW9uEhkKFUNPTkRJVElPTl9VTlNQRUNJRklFRBAAEhcKE0NPTkRJVElPTl9JRl9BQlNFTlQQARIYChRDT05ESVRJT05fSUZfQ09OVEVYVBACEhgKFENPTkRJVElPTl9JRl9QUkVTRU5UEAMyvgcKAkt2EjwKA0dldBIVLnJlam9pbi52MS5HZXRSZXF1ZXN0GhYucmVqb2luLnYxLkdldFJlc3BvbnNlIgbq4BgCGAESPAoDUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaFi5yZWpvaW4udjEuUHV0UmVzcG9uc2UiBurgGAIYAhJCCgVBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZSIG6uAYAhgCEmAKD0lzc3VlV3JpdGVUb2tlbhIhLnJlam9pbi52MS5Jc3N1ZVdyaXRlVG9rZW5SZXF1ZXN0GiIucmVqb2luLnYxLklzc3VlV3JpdGVUb2tlblJlc3BvbnNlIgbq4BgCGAISRwoHUHJldmlldxIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhoucmVqb2luLnYxLlByZXZpZXdSZXNwb25zZSIJ6uAYBTIBAhgBEkUKBkRlbGV0ZRIYLnJlam9pbi52MS5EZWxldGVSZXF1ZXN0GhkucmVqb2luLnYxLkRlbGV0ZVJlc3BvbnNlIgbq4BgCGAISSwoITGlzdEtleXMSGi5yZWpvaW4udjEuTGlzdEtleXNSZXF1ZXN0GhsucmVqb2luLnYxLkxpc3RLZXlzUmVzcG9uc2UiBurgGAIYARI/CgRTY2FuEhYucmVqb2luLnYxLlNjYW5SZXF1ZXN0GhcucmVqb2luLnYxLlNjYW5SZXNwb25zZSIG6uAYAhgBEkoKCEJhdGNoR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hHZXRSZXNwb25zZSIG6uAYAhgBKAEwARJKCghCYXRjaFB1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoUHV0UmVzcG9uc2UiBurgGAIYAigBMAESUAoKQmF0Y2hBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaHS5yZWpvaW4udjEuQmF0Y2hBcHBseVJlc3BvbnNlIgbq4BgCGAIoATABEkgKB0NoYW5nZXMSGS5yZWpvaW4udjEuQ2hhbmdlc1JlcXVlc3QaGi5yZWpvaW4udjEuQ2hhbmdlc1Jlc3BvbnNlIgbq4BgCGAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM", [file_rejoin_v1_access]);
+export const file_rejoin_v1_kv: GenFile =
+  /*@__PURE__*/
+  fileDesc(
+    "ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSLTAQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEhIKBXF1ZXJ5GAcgASgMSAKIAQESFQoNYWxsb3dfcGFydGlhbBgIIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtQgQKAl9yQgUKA19wckIICgZfcXVlcnki1AEKBVZhbHVlEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIwCghtZXRhZGF0YRgDIAMoCzIeLnJlam9pbi52MS5WYWx1ZS5NZXRhZGF0YUVudHJ5EhUKDXdyaXR0ZW5fYXRfbXMYBCABKAQSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIQCg5fZXhwaXJlc19hdF9tcyJyCgdTaWJsaW5nEgsKA2RvdBgBIAEoCRIfCgV2YWx1ZRgCIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCgl0b21ic3RvbmUYAyABKAgSEQoJbWVyZ2VkX2J5GAQgASgJEhMKC2lzX3dpdGhoZWxkGAUgASgIImMKCFJlc29sdmVkEikKCnJlc29sdXRpb24YASABKA4yFS5yZWpvaW4udjEuUmVzb2x1dGlvbhIOCgZwbHVnaW4YAiABKAkSDAoEZnVlbBgDIAEoBBIOCgZyZWFzb24YBCABKAki3gIKC0dldFJlc3BvbnNlEiAKBnZhbHVlcxgBIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSGQoRcmVwbGljYXNfYW5zd2VyZWQYBSABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAYgASgNEhEKCXJpbmdfaGFzaBgUIAEoBhIVCghhbmNlc3RvchgVIAEoDEgAiAEBEg8KB2lzX3ZpZXcYFiABKAgSFwoPaXNfcXVlcnlfYW5zd2VyGBcgASgIEg0KBXpvbmVzGB4gAygJEhYKDmlzX3VuY29uZmlybWVkGB8gASgIEhAKCHdhcm5pbmdzGCAgAygJQgsKCV9hbmNlc3RvciL4BAoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQESEgoKcmVxdWVzdF9pZBgWIAEoDBIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFyABKAgSEgoKb21pdF92YWx1ZRgYIAEoCBITCgtrZWVwX2V4cGlyeRgZIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSAWIAQESEwoLd3JpdGVfdG9rZW4YICABKAwSFwoPaXNfc29sZV9hdHRlbXB0GCEgASgIGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIECgJfd0IFCgNfcHdCCQoHX3R0bF9tc0IFCgNfZHdCEAoOX2V4cGlyZXNfYXRfbXNCDgoMX3dyaXRlX3pvbmVzIlgKFklzc3VlV3JpdGVUb2tlblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIhCgZxdW9ydW0YAyABKA4yES5yZWpvaW4udjEuUXVvcnVtIi4KF0lzc3VlV3JpdGVUb2tlblJlc3BvbnNlEhMKC3dyaXRlX3Rva2VuGAEgASgMIrICCgtQdXRSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSIAoGbWVyZ2VkGAggASgLMhAucmVqb2luLnYxLlZhbHVlEhEKCXJpbmdfaGFzaBgUIAEoBhIQCgh3YXJuaW5ncxgJIAMoCRIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEhAKCHJlcGxheWVkGBYgASgIEg0KBXpvbmVzGB4gAygJIr0DCgxBcHBseVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIRCglvcGVyYXRpb24YAyABKAwSEgoKcmVxdWVzdF9pZBgEIAEoDBIOCgF3GAUgASgNSACIAQESGwoDYWNrGAYgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgHIAEoDUgBiAEBEg8KAmR3GAggASgNSAKIAQESEwoGdHRsX21zGAkgASgESAOIAQESHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GAogASgIEhIKCm9taXRfdmFsdWUYCyABKAgSJwoJY29uZGl0aW9uGAwgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIPCgdjb250ZXh0GA0gASgMEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SGAoLd3JpdGVfem9uZXMYHyABKA1IBIgBARITCgt3cml0ZV90b2tlbhggIAEoDBIXCg9pc19zb2xlX2F0dGVtcHQYISABKAhCBAoCX3dCBQoDX3B3QgUKA19kd0IJCgdfdHRsX21zQg4KDF93cml0ZV96b25lcyLVAgoNQXBwbHlSZXNwb25zZRIeCgR2aWV3GAEgASgLMhAucmVqb2luLnYxLlZhbHVlEg8KB2NvbnRleHQYAiABKAwSEAoIcmVwbGF5ZWQYAyABKAgSGQoRcmVwbGljYXNfYW5zd2VyZWQYBCABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAUgASgNEhMKC2Nvb3JkaW5hdG9yGAYgASgJEgsKA2RvdBgHIAEoCRIQCgh3YXJuaW5ncxgJIAMoCRIUCgdjaGFuZ2VkGAogASgISACIAQESFQoNdmlld19pc19sYXRlchgLIAEoCBIQCghzaWJsaW5ncxgMIAEoDRIPCgdpc19zYXZlGA0gASgIEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEg0KBXpvbmVzGB4gAygJQgoKCF9jaGFuZ2VkIpUBCg9QcmV2aWV3UmVzcG9uc2USFQoNaXNfY29uY3VycmVudBgBIAEoCBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIgCgZtZXJnZWQYBCABKAsyEC5yZWpvaW4udjEuVmFsdWUSEAoId2FybmluZ3MYBSADKAki8gIKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEg4KAXcYBCABKA1IAIgBARIbCgNhY2sYBSABKA4yDi5yZWpvaW4udjEuQWNrEg8KAnB3GAYgASgNSAGIAQESDwoCZHcYFCABKA1IAogBARInCgljb25kaXRpb24YFSABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgWIAEoCBINCgVmb3JjZRgXIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSAOIAQESEwoLd3JpdGVfdG9rZW4YICABKAwSFwoPaXNfc29sZV9hdHRlbXB0GCEgASgIQgQKAl93QgUKA19wd0IFCgNfZHdCDgoMX3dyaXRlX3pvbmVzIu0BCg5EZWxldGVSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAMgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgEIAEoDRITCgtjb29yZGluYXRvchgFIAEoCRILCgNkb3QYBiABKAkSEQoJc3Vydml2b3JzGAcgASgNEhAKCHdhcm5pbmdzGAggAygJEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEg0KBXpvbmVzGB4gAygJIoIBCg9MaXN0S2V5c1JlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIWCglwYWdlX3NpemUYAyABKA1IAIgBARISCgpwYWdlX3Rva2VuGAQgASgMEhUKDWFsbG93X3BhcnRpYWwYBSABKAhCDAoKX3BhZ2Vfc2l6ZSJNChBMaXN0S2V5c1Jlc3BvbnNlEgwKBGtleXMYASADKAwSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgMEhIKCmlzX3BhcnRpYWwYAyABKAgiuwIKC1NjYW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSDQoFc3RhcnQYAyABKAwSCwoDZW5kGAQgASgMEhIKCmRlc2NlbmRpbmcYBSABKAgSFgoJcGFnZV9zaXplGAYgASgNSACIAQESEgoKcGFnZV90b2tlbhgHIAEoDBIRCglrZXlzX29ubHkYCCABKAgSCwoDcmF3GAkgASgIEg4KAXIYCiABKA1IAYgBARIPCgJwchgLIAEoDUgCiAEBEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW0SFQoNYWxsb3dfcGFydGlhbBgfIAEoCBIaChJhbGxvd19mYWlsZWRfdmlld3MYDCABKAhCDAoKX3BhZ2Vfc2l6ZUIECgJfckIFCgNfcHIicgoMU2NhblJlc3BvbnNlEiIKBWl0ZW1zGAEgAygLMhMucmVqb2luLnYxLlNjYW5JdGVtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBIRCglyaW5nX2hhc2gYFCABKAYSEgoKaXNfcGFydGlhbBgDIAEoCCKRAQoIU2Nhbkl0ZW0SCwoDa2V5GAEgASgMEiAKBnZhbHVlcxgCIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAMgASgMEiUKCHJlc29sdmVkGAQgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEg8KB2lzX3ZpZXcYBSABKAgSDQoFZXJyb3IYBiABKAkiuwEKDkNoYW5nZXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZjdXJzb3IYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESDwoHd2FpdF9tcxgEIAEoDRINCgVzbGljZRgFIAEoDRIOCgZzbGljZXMYBiABKA0SCwoDcmF3GAcgASgIEhcKCmNvbGxlY3Rpb24YCCABKAxIAYgBAUIMCgpfcGFnZV9zaXplQg0KC19jb2xsZWN0aW9uIpUBCg9DaGFuZ2VzUmVzcG9uc2USJgoHY2hhbmdlcxgBIAMoCzIVLnJlam9pbi52MS5GZWVkQ2hhbmdlEg4KBmN1cnNvchgCIAEoDBIRCgljYXVnaHRfdXAYAyABKAgSDgoGcmVzZXRzGAQgAygNEhMKC3Jlc2V0c19kb25lGAUgAygNEhIKCmNvbGxlY3Rpb24YBiABKAwi4QEKCkZlZWRDaGFuZ2USCwoDa2V5GAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRIPCgdkZWxldGVkGAMgASgIEiAKBnZhbHVlcxgEIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAUgASgMEiUKCHJlc29sdmVkGAYgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEg8KB2lzX3ZpZXcYByABKAgSDQoFZXJyb3IYCCABKAkSGAoLc3RhbGVfYXRfbXMYCSABKARIAIgBAUIOCgxfc3RhbGVfYXRfbXMigwEKEkJhdGNoQXBwbHlSZXNwb25zZRINCgVpbmRleBgBIAEoBBIsCghyZXNwb25zZRgCIAEoCzIYLnJlam9pbi52MS5BcHBseVJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySABCCQoHb3V0Y29tZSJ/ChBCYXRjaEdldFJlc3BvbnNlEg0KBWluZGV4GAEgASgEEioKCHJlc3BvbnNlGAIgASgLMhYucmVqb2luLnYxLkdldFJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySABCCQoHb3V0Y29tZSJ/ChBCYXRjaFB1dFJlc3BvbnNlEg0KBWluZGV4GAEgASgEEioKCHJlc3BvbnNlGAIgASgLMhYucmVqb2luLnYxLlB1dFJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySABCCQoHb3V0Y29tZSJvCglJdGVtRXJyb3ISDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIPCgdvdXRjb21lGAQgASgJEhMKC3dyaXRlX3Rva2VuGAUgASgJEg0KBXJldHJ5GAYgASgJIkAKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwSDgoGcHJlZml4GAMgASgMIp0BCg1XYXRjaFJlc3BvbnNlEhAKCHBvc2l0aW9uGAEgASgMEiUKB3JlYWNoZWQYAiABKAsyEi5yZWpvaW4udjEuUmVhY2hlZEgAEiUKB2NoYW5nZWQYAyABKAsyEi5yZWpvaW4udjEuQ2hhbmdlZEgAEiMKBnJlc3luYxgEIAEoCzIRLnJlam9pbi52MS5SZXN5bmNIAEIHCgVldmVudCIJCgdSZWFjaGVkIo0BCgdDaGFuZ2VkEgsKA2tleRgBIAEoDBIMCgRkb3RzGAIgAygJEhAKCHN0YW5kaW5nGAMgASgNEg8KB2lzX2xpdmUYBCABKAgSGgoNbGl2ZV91bnRpbF9tcxgFIAEoBEgAiAEBEhYKDnVuc2V0dGxlZF9kb3RzGAYgAygJQhAKDl9saXZlX3VudGlsX21zIggKBlJlc3luYypFCgZRdW9ydW0SFgoSUVVPUlVNX1VOU1BFQ0lGSUVEEAASEQoNUVVPUlVNX0dMT0JBTBABEhAKDFFVT1JVTV9MT0NBTBACKm8KClJlc29sdXRpb24SGgoWUkVTT0xVVElPTl9VTlNQRUNJRklFRBAAEhUKEVJFU09MVVRJT05fU0lOR0xFEAESFQoRUkVTT0xVVElPTl9NRVJHRUQQAhIXChNSRVNPTFVUSU9OX1NJQkxJTkdTEAMqPQoDQWNrEhMKD0FDS19VTlNQRUNJRklFRBAAEhAKDEFDS19CVUZGRVJFRBABEg8KC0FDS19EVVJBQkxFEAIqcwoJQ29uZGl0aW9uEhkKFUNPTkRJVElPTl9VTlNQRUNJRklFRBAAEhcKE0NPTkRJVElPTl9JRl9BQlNFTlQQARIYChRDT05ESVRJT05fSUZfQ09OVEVYVBACEhgKFENPTkRJVElPTl9JRl9QUkVTRU5UEAMyvgcKAkt2EjwKA0dldBIVLnJlam9pbi52MS5HZXRSZXF1ZXN0GhYucmVqb2luLnYxLkdldFJlc3BvbnNlIgbq4BgCGAESPAoDUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaFi5yZWpvaW4udjEuUHV0UmVzcG9uc2UiBurgGAIYAhJCCgVBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZSIG6uAYAhgCEmAKD0lzc3VlV3JpdGVUb2tlbhIhLnJlam9pbi52MS5Jc3N1ZVdyaXRlVG9rZW5SZXF1ZXN0GiIucmVqb2luLnYxLklzc3VlV3JpdGVUb2tlblJlc3BvbnNlIgbq4BgCGAISRwoHUHJldmlldxIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhoucmVqb2luLnYxLlByZXZpZXdSZXNwb25zZSIJ6uAYBTIBAhgBEkUKBkRlbGV0ZRIYLnJlam9pbi52MS5EZWxldGVSZXF1ZXN0GhkucmVqb2luLnYxLkRlbGV0ZVJlc3BvbnNlIgbq4BgCGAISSwoITGlzdEtleXMSGi5yZWpvaW4udjEuTGlzdEtleXNSZXF1ZXN0GhsucmVqb2luLnYxLkxpc3RLZXlzUmVzcG9uc2UiBurgGAIYARI/CgRTY2FuEhYucmVqb2luLnYxLlNjYW5SZXF1ZXN0GhcucmVqb2luLnYxLlNjYW5SZXNwb25zZSIG6uAYAhgBEkoKCEJhdGNoR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hHZXRSZXNwb25zZSIG6uAYAhgBKAEwARJKCghCYXRjaFB1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoUHV0UmVzcG9uc2UiBurgGAIYAigBMAESUAoKQmF0Y2hBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaHS5yZWpvaW4udjEuQmF0Y2hBcHBseVJlc3BvbnNlIgbq4BgCGAIoATABEkgKB0NoYW5nZXMSGS5yZWpvaW4udjEuQ2hhbmdlc1JlcXVlc3QaGi5yZWpvaW4udjEuQ2hhbmdlc1Jlc3BvbnNlIgbq4BgCGAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM",
+    [file_rejoin_v1_access],
+  );
 
 /**
  * @generated from message rejoin.v1.GetRequest
@@ -93,8 +97,7 @@ export type GetRequest = Message<"rejoin.v1.GetRequest"> & {
  * Describes the message rejoin.v1.GetRequest.
  * Use `create(GetRequestSchema)` to create a new message.
  */
-export const GetRequestSchema: GenMessage<GetRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 0);
+export const GetRequestSchema: GenMessage<GetRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 0);
 
 /**
  * @generated from message rejoin.v1.Value
@@ -134,8 +137,7 @@ export type Value = Message<"rejoin.v1.Value"> & {
  * Describes the message rejoin.v1.Value.
  * Use `create(ValueSchema)` to create a new message.
  */
-export const ValueSchema: GenMessage<Value> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 1);
+export const ValueSchema: GenMessage<Value> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 1);
 
 /**
  * One stored version.
@@ -181,8 +183,7 @@ export type Sibling = Message<"rejoin.v1.Sibling"> & {
  * Describes the message rejoin.v1.Sibling.
  * Use `create(SiblingSchema)` to create a new message.
  */
-export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 2);
+export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 2);
 
 /**
  * @generated from message rejoin.v1.Resolved
@@ -219,8 +220,7 @@ export type Resolved = Message<"rejoin.v1.Resolved"> & {
  * Describes the message rejoin.v1.Resolved.
  * Use `create(ResolvedSchema)` to create a new message.
  */
-export const ResolvedSchema: GenMessage<Resolved> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 3);
+export const ResolvedSchema: GenMessage<Resolved> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 3);
 
 /**
  * @generated from message rejoin.v1.GetResponse
@@ -319,8 +319,7 @@ export type GetResponse = Message<"rejoin.v1.GetResponse"> & {
  * Describes the message rejoin.v1.GetResponse.
  * Use `create(GetResponseSchema)` to create a new message.
  */
-export const GetResponseSchema: GenMessage<GetResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 4);
+export const GetResponseSchema: GenMessage<GetResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 4);
 
 /**
  * @generated from message rejoin.v1.PutRequest
@@ -475,8 +474,7 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
  * Describes the message rejoin.v1.PutRequest.
  * Use `create(PutRequestSchema)` to create a new message.
  */
-export const PutRequestSchema: GenMessage<PutRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 5);
+export const PutRequestSchema: GenMessage<PutRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 5);
 
 /**
  * @generated from message rejoin.v1.IssueWriteTokenRequest
@@ -504,7 +502,8 @@ export type IssueWriteTokenRequest = Message<"rejoin.v1.IssueWriteTokenRequest">
  * Describes the message rejoin.v1.IssueWriteTokenRequest.
  * Use `create(IssueWriteTokenRequestSchema)` to create a new message.
  */
-export const IssueWriteTokenRequestSchema: GenMessage<IssueWriteTokenRequest> = /*@__PURE__*/
+export const IssueWriteTokenRequestSchema: GenMessage<IssueWriteTokenRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_kv, 6);
 
 /**
@@ -523,7 +522,8 @@ export type IssueWriteTokenResponse = Message<"rejoin.v1.IssueWriteTokenResponse
  * Describes the message rejoin.v1.IssueWriteTokenResponse.
  * Use `create(IssueWriteTokenResponseSchema)` to create a new message.
  */
-export const IssueWriteTokenResponseSchema: GenMessage<IssueWriteTokenResponse> = /*@__PURE__*/
+export const IssueWriteTokenResponseSchema: GenMessage<IssueWriteTokenResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_kv, 7);
 
 /**
@@ -623,8 +623,7 @@ export type PutResponse = Message<"rejoin.v1.PutResponse"> & {
  * Describes the message rejoin.v1.PutResponse.
  * Use `create(PutResponseSchema)` to create a new message.
  */
-export const PutResponseSchema: GenMessage<PutResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 8);
+export const PutResponseSchema: GenMessage<PutResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 8);
 
 /**
  * @generated from message rejoin.v1.ApplyRequest
@@ -740,8 +739,7 @@ export type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
  * Describes the message rejoin.v1.ApplyRequest.
  * Use `create(ApplyRequestSchema)` to create a new message.
  */
-export const ApplyRequestSchema: GenMessage<ApplyRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 9);
+export const ApplyRequestSchema: GenMessage<ApplyRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 9);
 
 /**
  * @generated from message rejoin.v1.ApplyResponse
@@ -846,8 +844,7 @@ export type ApplyResponse = Message<"rejoin.v1.ApplyResponse"> & {
  * Describes the message rejoin.v1.ApplyResponse.
  * Use `create(ApplyResponseSchema)` to create a new message.
  */
-export const ApplyResponseSchema: GenMessage<ApplyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 10);
+export const ApplyResponseSchema: GenMessage<ApplyResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 10);
 
 /**
  * @generated from message rejoin.v1.PreviewResponse
@@ -893,8 +890,7 @@ export type PreviewResponse = Message<"rejoin.v1.PreviewResponse"> & {
  * Describes the message rejoin.v1.PreviewResponse.
  * Use `create(PreviewResponseSchema)` to create a new message.
  */
-export const PreviewResponseSchema: GenMessage<PreviewResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 11);
+export const PreviewResponseSchema: GenMessage<PreviewResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 11);
 
 /**
  * @generated from message rejoin.v1.DeleteRequest
@@ -987,8 +983,7 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
  * Describes the message rejoin.v1.DeleteRequest.
  * Use `create(DeleteRequestSchema)` to create a new message.
  */
-export const DeleteRequestSchema: GenMessage<DeleteRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 12);
+export const DeleteRequestSchema: GenMessage<DeleteRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 12);
 
 /**
  * @generated from message rejoin.v1.DeleteResponse
@@ -1067,8 +1062,7 @@ export type DeleteResponse = Message<"rejoin.v1.DeleteResponse"> & {
  * Describes the message rejoin.v1.DeleteResponse.
  * Use `create(DeleteResponseSchema)` to create a new message.
  */
-export const DeleteResponseSchema: GenMessage<DeleteResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 13);
+export const DeleteResponseSchema: GenMessage<DeleteResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 13);
 
 /**
  * @generated from message rejoin.v1.ListKeysRequest
@@ -1112,8 +1106,7 @@ export type ListKeysRequest = Message<"rejoin.v1.ListKeysRequest"> & {
  * Describes the message rejoin.v1.ListKeysRequest.
  * Use `create(ListKeysRequestSchema)` to create a new message.
  */
-export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 14);
+export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 14);
 
 /**
  * @generated from message rejoin.v1.ListKeysResponse
@@ -1145,8 +1138,7 @@ export type ListKeysResponse = Message<"rejoin.v1.ListKeysResponse"> & {
  * Describes the message rejoin.v1.ListKeysResponse.
  * Use `create(ListKeysResponseSchema)` to create a new message.
  */
-export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 15);
+export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 15);
 
 /**
  * @generated from message rejoin.v1.ScanRequest
@@ -1249,8 +1241,7 @@ export type ScanRequest = Message<"rejoin.v1.ScanRequest"> & {
  * Describes the message rejoin.v1.ScanRequest.
  * Use `create(ScanRequestSchema)` to create a new message.
  */
-export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 16);
+export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 16);
 
 /**
  * @generated from message rejoin.v1.ScanResponse
@@ -1289,8 +1280,7 @@ export type ScanResponse = Message<"rejoin.v1.ScanResponse"> & {
  * Describes the message rejoin.v1.ScanResponse.
  * Use `create(ScanResponseSchema)` to create a new message.
  */
-export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 17);
+export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 17);
 
 /**
  * A key that has a value. The other fields are as in GetResponse.
@@ -1335,8 +1325,7 @@ export type ScanItem = Message<"rejoin.v1.ScanItem"> & {
  * Describes the message rejoin.v1.ScanItem.
  * Use `create(ScanItemSchema)` to create a new message.
  */
-export const ScanItemSchema: GenMessage<ScanItem> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 18);
+export const ScanItemSchema: GenMessage<ScanItem> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 18);
 
 /**
  * @generated from message rejoin.v1.ChangesRequest
@@ -1401,8 +1390,7 @@ export type ChangesRequest = Message<"rejoin.v1.ChangesRequest"> & {
  * Describes the message rejoin.v1.ChangesRequest.
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
-export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 19);
+export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 19);
 
 /**
  * Apply `resets`, `changes` and `resets_done` in this order, and then save the cursor.
@@ -1453,8 +1441,7 @@ export type ChangesResponse = Message<"rejoin.v1.ChangesResponse"> & {
  * Describes the message rejoin.v1.ChangesResponse.
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
-export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 20);
+export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 20);
 
 /**
  * The present state of one key.
@@ -1521,8 +1508,7 @@ export type FeedChange = Message<"rejoin.v1.FeedChange"> & {
  * Describes the message rejoin.v1.FeedChange.
  * Use `create(FeedChangeSchema)` to create a new message.
  */
-export const FeedChangeSchema: GenMessage<FeedChange> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 21);
+export const FeedChangeSchema: GenMessage<FeedChange> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 21);
 
 /**
  * @generated from message rejoin.v1.BatchApplyResponse
@@ -1538,26 +1524,30 @@ export type BatchApplyResponse = Message<"rejoin.v1.BatchApplyResponse"> & {
   /**
    * @generated from oneof rejoin.v1.BatchApplyResponse.outcome
    */
-  outcome: {
-    /**
-     * @generated from field: rejoin.v1.ApplyResponse response = 2;
-     */
-    value: ApplyResponse;
-    case: "response";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.ItemError error = 3;
-     */
-    value: ItemError;
-    case: "error";
-  } | { case: undefined; value?: undefined };
+  outcome:
+    | {
+        /**
+         * @generated from field: rejoin.v1.ApplyResponse response = 2;
+         */
+        value: ApplyResponse;
+        case: "response";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.ItemError error = 3;
+         */
+        value: ItemError;
+        case: "error";
+      }
+    | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message rejoin.v1.BatchApplyResponse.
  * Use `create(BatchApplyResponseSchema)` to create a new message.
  */
-export const BatchApplyResponseSchema: GenMessage<BatchApplyResponse> = /*@__PURE__*/
+export const BatchApplyResponseSchema: GenMessage<BatchApplyResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_kv, 22);
 
 /**
@@ -1574,27 +1564,29 @@ export type BatchGetResponse = Message<"rejoin.v1.BatchGetResponse"> & {
   /**
    * @generated from oneof rejoin.v1.BatchGetResponse.outcome
    */
-  outcome: {
-    /**
-     * @generated from field: rejoin.v1.GetResponse response = 2;
-     */
-    value: GetResponse;
-    case: "response";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.ItemError error = 3;
-     */
-    value: ItemError;
-    case: "error";
-  } | { case: undefined; value?: undefined };
+  outcome:
+    | {
+        /**
+         * @generated from field: rejoin.v1.GetResponse response = 2;
+         */
+        value: GetResponse;
+        case: "response";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.ItemError error = 3;
+         */
+        value: ItemError;
+        case: "error";
+      }
+    | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message rejoin.v1.BatchGetResponse.
  * Use `create(BatchGetResponseSchema)` to create a new message.
  */
-export const BatchGetResponseSchema: GenMessage<BatchGetResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 23);
+export const BatchGetResponseSchema: GenMessage<BatchGetResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 23);
 
 /**
  * @generated from message rejoin.v1.BatchPutResponse
@@ -1610,27 +1602,29 @@ export type BatchPutResponse = Message<"rejoin.v1.BatchPutResponse"> & {
   /**
    * @generated from oneof rejoin.v1.BatchPutResponse.outcome
    */
-  outcome: {
-    /**
-     * @generated from field: rejoin.v1.PutResponse response = 2;
-     */
-    value: PutResponse;
-    case: "response";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.ItemError error = 3;
-     */
-    value: ItemError;
-    case: "error";
-  } | { case: undefined; value?: undefined };
+  outcome:
+    | {
+        /**
+         * @generated from field: rejoin.v1.PutResponse response = 2;
+         */
+        value: PutResponse;
+        case: "response";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.ItemError error = 3;
+         */
+        value: ItemError;
+        case: "error";
+      }
+    | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message rejoin.v1.BatchPutResponse.
  * Use `create(BatchPutResponseSchema)` to create a new message.
  */
-export const BatchPutResponseSchema: GenMessage<BatchPutResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 24);
+export const BatchPutResponseSchema: GenMessage<BatchPutResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 24);
 
 /**
  * The status that the request alone would have ended with.
@@ -1684,8 +1678,7 @@ export type ItemError = Message<"rejoin.v1.ItemError"> & {
  * Describes the message rejoin.v1.ItemError.
  * Use `create(ItemErrorSchema)` to create a new message.
  */
-export const ItemErrorSchema: GenMessage<ItemError> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 25);
+export const ItemErrorSchema: GenMessage<ItemError> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 25);
 
 /**
  * @generated from message rejoin.v1.WatchRequest
@@ -1716,8 +1709,7 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
  * Describes the message rejoin.v1.WatchRequest.
  * Use `create(WatchRequestSchema)` to create a new message.
  */
-export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 26);
+export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 26);
 
 /**
  * @generated from message rejoin.v1.WatchResponse
@@ -1733,33 +1725,36 @@ export type WatchResponse = Message<"rejoin.v1.WatchResponse"> & {
   /**
    * @generated from oneof rejoin.v1.WatchResponse.event
    */
-  event: {
-    /**
-     * @generated from field: rejoin.v1.Reached reached = 2;
-     */
-    value: Reached;
-    case: "reached";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.Changed changed = 3;
-     */
-    value: Changed;
-    case: "changed";
-  } | {
-    /**
-     * @generated from field: rejoin.v1.Resync resync = 4;
-     */
-    value: Resync;
-    case: "resync";
-  } | { case: undefined; value?: undefined };
+  event:
+    | {
+        /**
+         * @generated from field: rejoin.v1.Reached reached = 2;
+         */
+        value: Reached;
+        case: "reached";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.Changed changed = 3;
+         */
+        value: Changed;
+        case: "changed";
+      }
+    | {
+        /**
+         * @generated from field: rejoin.v1.Resync resync = 4;
+         */
+        value: Resync;
+        case: "resync";
+      }
+    | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message rejoin.v1.WatchResponse.
  * Use `create(WatchResponseSchema)` to create a new message.
  */
-export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 27);
+export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 27);
 
 /**
  * All changes of this bucket up to the position have been sent. The first event of a stream, and one from time to time while only
@@ -1767,15 +1762,13 @@ export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
  *
  * @generated from message rejoin.v1.Reached
  */
-export type Reached = Message<"rejoin.v1.Reached"> & {
-};
+export type Reached = Message<"rejoin.v1.Reached"> & {};
 
 /**
  * Describes the message rejoin.v1.Reached.
  * Use `create(ReachedSchema)` to create a new message.
  */
-export const ReachedSchema: GenMessage<Reached> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 28);
+export const ReachedSchema: GenMessage<Reached> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 28);
 
 /**
  * This node's copy of a key changed.
@@ -1830,23 +1823,20 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
  * Describes the message rejoin.v1.Changed.
  * Use `create(ChangedSchema)` to create a new message.
  */
-export const ChangedSchema: GenMessage<Changed> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 29);
+export const ChangedSchema: GenMessage<Changed> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 29);
 
 /**
  * Unknown changes were missed: list the keys. Later changes are reported.
  *
  * @generated from message rejoin.v1.Resync
  */
-export type Resync = Message<"rejoin.v1.Resync"> & {
-};
+export type Resync = Message<"rejoin.v1.Resync"> & {};
 
 /**
  * Describes the message rejoin.v1.Resync.
  * Use `create(ResyncSchema)` to create a new message.
  */
-export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 30);
+export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/ messageDesc(file_rejoin_v1_kv, 30);
 
 /**
  * Which replicas count towards R and W. See docs/zones.md.
@@ -1879,8 +1869,7 @@ export enum Quorum {
 /**
  * Describes the enum rejoin.v1.Quorum.
  */
-export const QuorumSchema: GenEnum<Quorum> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_kv, 0);
+export const QuorumSchema: GenEnum<Quorum> = /*@__PURE__*/ enumDesc(file_rejoin_v1_kv, 0);
 
 /**
  * How the result was produced.
@@ -1918,8 +1907,7 @@ export enum Resolution {
 /**
  * Describes the enum rejoin.v1.Resolution.
  */
-export const ResolutionSchema: GenEnum<Resolution> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_kv, 1);
+export const ResolutionSchema: GenEnum<Resolution> = /*@__PURE__*/ enumDesc(file_rejoin_v1_kv, 1);
 
 /**
  * When a replica acknowledges a write.
@@ -1952,8 +1940,7 @@ export enum Ack {
 /**
  * Describes the enum rejoin.v1.Ack.
  */
-export const AckSchema: GenEnum<Ack> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_kv, 2);
+export const AckSchema: GenEnum<Ack> = /*@__PURE__*/ enumDesc(file_rejoin_v1_kv, 2);
 
 /**
  * The precondition of a write. The key's first reachable primary reads R replicas, then compares and stores while the key's
@@ -2004,8 +1991,7 @@ export enum Condition {
 /**
  * Describes the enum rejoin.v1.Condition.
  */
-export const ConditionSchema: GenEnum<Condition> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_kv, 3);
+export const ConditionSchema: GenEnum<Condition> = /*@__PURE__*/ enumDesc(file_rejoin_v1_kv, 3);
 
 /**
  * @generated from service rejoin.v1.Kv
@@ -2020,7 +2006,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof GetRequestSchema;
     output: typeof GetResponseSchema;
-  },
+  };
   /**
    * Stores a value. With the context of a get it replaces what that get saw; without a context it replaces nothing.
    *
@@ -2030,7 +2016,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof PutRequestSchema;
     output: typeof PutResponseSchema;
-  },
+  };
   /**
    * Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
    * loses no concurrent operation.
@@ -2041,7 +2027,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof ApplyRequestSchema;
     output: typeof ApplyResponseSchema;
-  },
+  };
   /**
    * A token for one write of a key, with which the write can be repeated at any node and is stored at most once. Stores nothing,
    * and asks no other node. See docs/reference/write-tokens.md.
@@ -2052,7 +2038,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof IssueWriteTokenRequestSchema;
     output: typeof IssueWriteTokenResponseSchema;
-  },
+  };
   /**
    * What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
    * roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
@@ -2063,7 +2049,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof PutRequestSchema;
     output: typeof PreviewResponseSchema;
-  },
+  };
   /**
    * Deletes what the context covers; without one, what a majority of the replicas holds.
    *
@@ -2073,7 +2059,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof DeleteRequestSchema;
     output: typeof DeleteResponseSchema;
-  },
+  };
   /**
    * The keys of a bucket, a page at a time, by asking R replicas of each partition. A key that had a value during all of the
    * pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
@@ -2085,7 +2071,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof ListKeysRequestSchema;
     output: typeof ListKeysResponseSchema;
-  },
+  };
   /**
    * Keys in byte order with their values, a page at a time. Each item is what a get from R replicas would return. A range inside
    * one collection is read from that collection's replicas alone; any other is merged from all partitions.
@@ -2096,7 +2082,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof ScanRequestSchema;
     output: typeof ScanResponseSchema;
-  },
+  };
   /**
    * Many gets over one stream. Up to 64 are in progress at a time; the replies come as they are ready, in any order. Each get has
    * 5 s from when it is taken up, or what is left of the call's own deadline, which may be of any length. An item that fails is a
@@ -2108,7 +2094,7 @@ export const Kv: GenService<{
     methodKind: "bidi_streaming";
     input: typeof GetRequestSchema;
     output: typeof BatchGetResponseSchema;
-  },
+  };
   /**
    * Many puts, each independent: the batch is not atomic, and they may be made in any order, also those of one key. A put without
    * a reply, because the stream broke or its deadline passed, may be stored.
@@ -2119,7 +2105,7 @@ export const Kv: GenService<{
     methodKind: "bidi_streaming";
     input: typeof PutRequestSchema;
     output: typeof BatchPutResponseSchema;
-  },
+  };
   /**
    * Many operations, each independent, as in `BatchPut`.
    *
@@ -2129,7 +2115,7 @@ export const Kv: GenService<{
     methodKind: "bidi_streaming";
     input: typeof ApplyRequestSchema;
     output: typeof BatchApplyResponseSchema;
-  },
+  };
   /**
    * A page of the bucket's change feed, at any node. Whoever applies every page ends with the bucket's content. Changes may repeat,
    * intermediate values may be skipped, and there is no order between keys. The bucket needs `changes_ms`. See docs/changes.md.
@@ -2140,7 +2126,7 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof ChangesRequestSchema;
     output: typeof ChangesResponseSchema;
-  },
+  };
   /**
    * Changes of the queried node's own copies of the keys of a bucket, as they happen.
    *
@@ -2163,7 +2149,5 @@ export const Kv: GenService<{
     methodKind: "server_streaming";
     input: typeof WatchRequestSchema;
     output: typeof WatchResponseSchema;
-  },
-}> = /*@__PURE__*/
-  serviceDesc(file_rejoin_v1_kv, 0);
-
+  };
+}> = /*@__PURE__*/ serviceDesc(file_rejoin_v1_kv, 0);

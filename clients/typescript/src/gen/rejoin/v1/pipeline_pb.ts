@@ -34,8 +34,12 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file rejoin/v1/pipeline.proto.
  */
-export const file_rejoin_v1_pipeline: GenFile = /*@__PURE__*/
-  fileDesc("ChhyZWpvaW4vdjEvcGlwZWxpbmUucHJvdG8SCXJlam9pbi52MSJOChRQaXBlbGluZUNhbGxzUmVxdWVzdBImCgVjYWxscxgBIAMoCzIXLnJlam9pbi52MS5QaXBlbGluZUNhbGwSDgoGY2FuY2VsGAIgAygEIpcBCgxQaXBlbGluZUNhbGwSCgoCaWQYASABKAQSKQoGbWV0aG9kGAIgASgOMhkucmVqb2luLnYxLlBpcGVsaW5lTWV0aG9kEg8KB3JlcXVlc3QYAyABKAwSEwoLZGVhZGxpbmVfbXMYBCABKAQSKgoHaGVhZGVycxgFIAMoCzIZLnJlam9pbi52MS5QaXBlbGluZUhlYWRlciItCg5QaXBlbGluZUhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIpgBChVQaXBlbGluZUNhbGxzUmVzcG9uc2USKQoHcmVwbGllcxgBIAMoCzIYLnJlam9pbi52MS5QaXBlbGluZVJlcGx5EicKBXJlYWR5GAIgASgLMhgucmVqb2luLnYxLlBpcGVsaW5lUmVhZHkSKwoHY2xvc2luZxgDIAEoCzIaLnJlam9pbi52MS5QaXBlbGluZUNsb3NpbmcibgoNUGlwZWxpbmVSZWFkeRIRCgljYWxsc19tYXgYASABKA0SFgoOY2FsbF9ieXRlc19tYXgYAiABKA0SGAoQd2luZG93X2J5dGVzX21heBgDIAEoDRIYChBzdHJlYW1fYnl0ZXNfbWF4GAQgASgEIiIKD1BpcGVsaW5lQ2xvc2luZxIPCgdsYXN0X2lkGAEgASgEIpABCg1QaXBlbGluZVJlcGx5EgoKAmlkGAEgASgEEhAKCHJlc3BvbnNlGAIgASgMEgwKBG1vcmUYAyABKAgSJwoFZXJyb3IYBCABKAsyGC5yZWpvaW4udjEuUGlwZWxpbmVFcnJvchIqCgdoZWFkZXJzGAUgAygLMhkucmVqb2luLnYxLlBpcGVsaW5lSGVhZGVyIj8KDVBpcGVsaW5lRXJyb3ISDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAwqtAEKDlBpcGVsaW5lTWV0aG9kEh8KG1BJUEVMSU5FX01FVEhPRF9VTlNQRUNJRklFRBAAEhcKE1BJUEVMSU5FX01FVEhPRF9HRVQQARIXChNQSVBFTElORV9NRVRIT0RfUFVUEAISGQoVUElQRUxJTkVfTUVUSE9EX0FQUExZEAMSGgoWUElQRUxJTkVfTUVUSE9EX0RFTEVURRAEEhgKFFBJUEVMSU5FX01FVEhPRF9TQ0FOEAUyYgoIUGlwZWxpbmUSVgoFQ2FsbHMSHy5yZWpvaW4udjEuUGlwZWxpbmVDYWxsc1JlcXVlc3QaIC5yZWpvaW4udjEuUGlwZWxpbmVDYWxsc1Jlc3BvbnNlIgbq4BgCCAEoATABYgZwcm90bzM", [file_rejoin_v1_access]);
+export const file_rejoin_v1_pipeline: GenFile =
+  /*@__PURE__*/
+  fileDesc(
+    "ChhyZWpvaW4vdjEvcGlwZWxpbmUucHJvdG8SCXJlam9pbi52MSJOChRQaXBlbGluZUNhbGxzUmVxdWVzdBImCgVjYWxscxgBIAMoCzIXLnJlam9pbi52MS5QaXBlbGluZUNhbGwSDgoGY2FuY2VsGAIgAygEIpcBCgxQaXBlbGluZUNhbGwSCgoCaWQYASABKAQSKQoGbWV0aG9kGAIgASgOMhkucmVqb2luLnYxLlBpcGVsaW5lTWV0aG9kEg8KB3JlcXVlc3QYAyABKAwSEwoLZGVhZGxpbmVfbXMYBCABKAQSKgoHaGVhZGVycxgFIAMoCzIZLnJlam9pbi52MS5QaXBlbGluZUhlYWRlciItCg5QaXBlbGluZUhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIpgBChVQaXBlbGluZUNhbGxzUmVzcG9uc2USKQoHcmVwbGllcxgBIAMoCzIYLnJlam9pbi52MS5QaXBlbGluZVJlcGx5EicKBXJlYWR5GAIgASgLMhgucmVqb2luLnYxLlBpcGVsaW5lUmVhZHkSKwoHY2xvc2luZxgDIAEoCzIaLnJlam9pbi52MS5QaXBlbGluZUNsb3NpbmcibgoNUGlwZWxpbmVSZWFkeRIRCgljYWxsc19tYXgYASABKA0SFgoOY2FsbF9ieXRlc19tYXgYAiABKA0SGAoQd2luZG93X2J5dGVzX21heBgDIAEoDRIYChBzdHJlYW1fYnl0ZXNfbWF4GAQgASgEIiIKD1BpcGVsaW5lQ2xvc2luZxIPCgdsYXN0X2lkGAEgASgEIpABCg1QaXBlbGluZVJlcGx5EgoKAmlkGAEgASgEEhAKCHJlc3BvbnNlGAIgASgMEgwKBG1vcmUYAyABKAgSJwoFZXJyb3IYBCABKAsyGC5yZWpvaW4udjEuUGlwZWxpbmVFcnJvchIqCgdoZWFkZXJzGAUgAygLMhkucmVqb2luLnYxLlBpcGVsaW5lSGVhZGVyIj8KDVBpcGVsaW5lRXJyb3ISDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAwqtAEKDlBpcGVsaW5lTWV0aG9kEh8KG1BJUEVMSU5FX01FVEhPRF9VTlNQRUNJRklFRBAAEhcKE1BJUEVMSU5FX01FVEhPRF9HRVQQARIXChNQSVBFTElORV9NRVRIT0RfUFVUEAISGQoVUElQRUxJTkVfTUVUSE9EX0FQUExZEAMSGgoWUElQRUxJTkVfTUVUSE9EX0RFTEVURRAEEhgKFFBJUEVMSU5FX01FVEhPRF9TQ0FOEAUyYgoIUGlwZWxpbmUSVgoFQ2FsbHMSHy5yZWpvaW4udjEuUGlwZWxpbmVDYWxsc1JlcXVlc3QaIC5yZWpvaW4udjEuUGlwZWxpbmVDYWxsc1Jlc3BvbnNlIgbq4BgCCAEoATABYgZwcm90bzM",
+    [file_rejoin_v1_access],
+  );
 
 /**
  * @generated from message rejoin.v1.PipelineCallsRequest
@@ -58,7 +62,8 @@ export type PipelineCallsRequest = Message<"rejoin.v1.PipelineCallsRequest"> & {
  * Describes the message rejoin.v1.PipelineCallsRequest.
  * Use `create(PipelineCallsRequestSchema)` to create a new message.
  */
-export const PipelineCallsRequestSchema: GenMessage<PipelineCallsRequest> = /*@__PURE__*/
+export const PipelineCallsRequestSchema: GenMessage<PipelineCallsRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_pipeline, 0);
 
 /**
@@ -104,8 +109,7 @@ export type PipelineCall = Message<"rejoin.v1.PipelineCall"> & {
  * Describes the message rejoin.v1.PipelineCall.
  * Use `create(PipelineCallSchema)` to create a new message.
  */
-export const PipelineCallSchema: GenMessage<PipelineCall> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_pipeline, 1);
+export const PipelineCallSchema: GenMessage<PipelineCall> = /*@__PURE__*/ messageDesc(file_rejoin_v1_pipeline, 1);
 
 /**
  * One entry of gRPC metadata.
@@ -128,8 +132,7 @@ export type PipelineHeader = Message<"rejoin.v1.PipelineHeader"> & {
  * Describes the message rejoin.v1.PipelineHeader.
  * Use `create(PipelineHeaderSchema)` to create a new message.
  */
-export const PipelineHeaderSchema: GenMessage<PipelineHeader> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_pipeline, 2);
+export const PipelineHeaderSchema: GenMessage<PipelineHeader> = /*@__PURE__*/ messageDesc(file_rejoin_v1_pipeline, 2);
 
 /**
  * @generated from message rejoin.v1.PipelineCallsResponse
@@ -159,7 +162,8 @@ export type PipelineCallsResponse = Message<"rejoin.v1.PipelineCallsResponse"> &
  * Describes the message rejoin.v1.PipelineCallsResponse.
  * Use `create(PipelineCallsResponseSchema)` to create a new message.
  */
-export const PipelineCallsResponseSchema: GenMessage<PipelineCallsResponse> = /*@__PURE__*/
+export const PipelineCallsResponseSchema: GenMessage<PipelineCallsResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_pipeline, 3);
 
 /**
@@ -201,8 +205,7 @@ export type PipelineReady = Message<"rejoin.v1.PipelineReady"> & {
  * Describes the message rejoin.v1.PipelineReady.
  * Use `create(PipelineReadySchema)` to create a new message.
  */
-export const PipelineReadySchema: GenMessage<PipelineReady> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_pipeline, 4);
+export const PipelineReadySchema: GenMessage<PipelineReady> = /*@__PURE__*/ messageDesc(file_rejoin_v1_pipeline, 4);
 
 /**
  * The node starts no more calls of this stream: it is stopping, the stream is 15 s old, the caller is no longer known, or a limit
@@ -223,8 +226,7 @@ export type PipelineClosing = Message<"rejoin.v1.PipelineClosing"> & {
  * Describes the message rejoin.v1.PipelineClosing.
  * Use `create(PipelineClosingSchema)` to create a new message.
  */
-export const PipelineClosingSchema: GenMessage<PipelineClosing> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_pipeline, 5);
+export const PipelineClosingSchema: GenMessage<PipelineClosing> = /*@__PURE__*/ messageDesc(file_rejoin_v1_pipeline, 5);
 
 /**
  * The outcome of a call, or a part of it. A large response comes in parts, between which other calls are answered.
@@ -270,8 +272,7 @@ export type PipelineReply = Message<"rejoin.v1.PipelineReply"> & {
  * Describes the message rejoin.v1.PipelineReply.
  * Use `create(PipelineReplySchema)` to create a new message.
  */
-export const PipelineReplySchema: GenMessage<PipelineReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_pipeline, 6);
+export const PipelineReplySchema: GenMessage<PipelineReply> = /*@__PURE__*/ messageDesc(file_rejoin_v1_pipeline, 6);
 
 /**
  * The status that the unary call would have ended with.
@@ -303,8 +304,7 @@ export type PipelineError = Message<"rejoin.v1.PipelineError"> & {
  * Describes the message rejoin.v1.PipelineError.
  * Use `create(PipelineErrorSchema)` to create a new message.
  */
-export const PipelineErrorSchema: GenMessage<PipelineError> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_pipeline, 7);
+export const PipelineErrorSchema: GenMessage<PipelineError> = /*@__PURE__*/ messageDesc(file_rejoin_v1_pipeline, 7);
 
 /**
  * A unary method of `Kv`.
@@ -346,8 +346,7 @@ export enum PipelineMethod {
 /**
  * Describes the enum rejoin.v1.PipelineMethod.
  */
-export const PipelineMethodSchema: GenEnum<PipelineMethod> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_pipeline, 0);
+export const PipelineMethodSchema: GenEnum<PipelineMethod> = /*@__PURE__*/ enumDesc(file_rejoin_v1_pipeline, 0);
 
 /**
  * @generated from service rejoin.v1.Pipeline
@@ -362,7 +361,5 @@ export const Pipeline: GenService<{
     methodKind: "bidi_streaming";
     input: typeof PipelineCallsRequestSchema;
     output: typeof PipelineCallsResponseSchema;
-  },
-}> = /*@__PURE__*/
-  serviceDesc(file_rejoin_v1_pipeline, 0);
-
+  };
+}> = /*@__PURE__*/ serviceDesc(file_rejoin_v1_pipeline, 0);

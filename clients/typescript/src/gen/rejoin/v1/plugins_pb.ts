@@ -14,8 +14,12 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file rejoin/v1/plugins.proto.
  */
-export const file_rejoin_v1_plugins: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvcGx1Z2lucy5wcm90bxIJcmVqb2luLnYxIk0KC1B1c2hSZXF1ZXN0EiUKBXN0YXJ0GAEgASgLMhQucmVqb2luLnYxLlB1c2hTdGFydEgAEg8KBWNodW5rGAIgASgMSABCBgoEcGFydCJUCglQdXNoU3RhcnQSEgoKc2l6ZV9ieXRlcxgBIAEoBBIOCgZzaGEyNTYYAiABKAkSEwoLc2NyaXB0X25hbWUYAyABKAkSDgoGcmVwYWNrGAQgASgIIqwBCgZQbHVnaW4SDgoGZGlnZXN0GAEgASgJEgwKBG5hbWUYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRISCgpzaXplX2J5dGVzGAQgASgEEhMKC2lzX3Jlc29sdmVyGAUgASgIEhQKDGlzX3ZhbGlkYXRvchgGIAEoCBIMCgRsYXdzGAcgAygJEiYKCWxhd19jaGVjaxgIIAEoCzITLnJlam9pbi52MS5MYXdDaGVjayJhCghMYXdDaGVjaxINCgVncmFkZRgBIAEoDRINCgVjYXNlcxgCIAEoBBITCgtmdWVsX21lZGlhbhgDIAEoBBIRCglmdWVsX21vc3QYBCABKAQSDwoHZmluZGluZxgFIAEoCSKlAQoMUHVzaFJlc3BvbnNlEiEKBnBsdWdpbhgBIAEoCzIRLnJlam9pbi52MS5QbHVnaW4SEwoLbm9kZXNfcmVhZHkYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SJQoIZXZpZGVuY2UYBCADKAsyEy5yZWpvaW4udjEuRXZpZGVuY2USEAoIY292ZXJhZ2UYBSABKAkSDwoHcmVtYXJrcxgGIAMoCSK2AQoOVXBsb2FkUHJvZ3Jlc3MSJQoFc3RhZ2UYASABKA4yFi5yZWpvaW4udjEuVXBsb2FkU3RhZ2USEwoLbm9kZXNfcmVhZHkYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SKgoIcmVmdXNhbHMYBCADKAsyGC5yZWpvaW4udjEuVXBsb2FkUmVmdXNhbBInCgZwdXNoZWQYBSABKAsyFy5yZWpvaW4udjEuUHVzaFJlc3BvbnNlIi4KDVVwbG9hZFJlZnVzYWwSDAoEbm9kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJIisKCEV2aWRlbmNlEhEKCWZpbGVfbmFtZRgBIAEoCRIMCgRqc29uGAIgASgJIhQKEkxpc3RQbHVnaW5zUmVxdWVzdCI/ChNMaXN0UGx1Z2luc1Jlc3BvbnNlEigKB3BsdWdpbnMYASADKAsyFy5yZWpvaW4udjEuUGx1Z2luU3RhdHVzIpYBCgxQbHVnaW5TdGF0dXMSIQoGcGx1Z2luGAEgASgLMhEucmVqb2luLnYxLlBsdWdpbhIQCghpc19yZWFkeRgCIAEoCBIPCgdidWNrZXRzGAMgAygJEhIKCnJlZmVyZW5jZXMYBCADKAkSFgoOaXNfcXVhcmFudGluZWQYBSABKAgSFAoMZGVmYXVsdF9mdWVsGAYgASgEIkcKD0Rvd25sb2FkUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGZGlnZXN0GAIgASgJEhQKDGFzX2NvbXBvbmVudBgDIAEoCCIhChBEb3dubG9hZFJlc3BvbnNlEg0KBWNodW5rGAEgASgMIiAKDlJlbGVhc2VSZXF1ZXN0Eg4KBnBsdWdpbhgBIAEoCSJNCg9SZWxlYXNlUmVzcG9uc2USDgoGZGlnZXN0GAEgASgJEhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0iJQoTUmVtb3ZlUGx1Z2luUmVxdWVzdBIOCgZwbHVnaW4YASABKAkiZQoUUmVtb3ZlUGx1Z2luUmVzcG9uc2USIQoGcGx1Z2luGAEgASgLMhEucmVqb2luLnYxLlBsdWdpbhIVCg1ub2Rlc19yZWFjaGVkGAIgASgNEhMKC25vZGVzX3RvdGFsGAMgASgNIjQKElBsdWdpblN0YXRzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcGx1Z2luGAIgASgJIkkKE1BsdWdpblN0YXRzUmVzcG9uc2USDAoEbm9kZRgBIAEoCRIkCgVzdGF0cxgCIAMoCzIVLnJlam9pbi52MS5HdWVzdFN0YXRzIswCCgpHdWVzdFN0YXRzEg4KBmJ1Y2tldBgBIAEoCRIOCgZwbHVnaW4YAiABKAkSDAoEcm9sZRgDIAEoCRINCgVjYWxscxgEIAEoBBISCgpyZW1lbWJlcmVkGAUgASgEEjUKCG91dGNvbWVzGAYgAygLMiMucmVqb2luLnYxLkd1ZXN0U3RhdHMuT3V0Y29tZXNFbnRyeRIMCgRmdWVsGAcgASgEEhAKCGZ1ZWxfcDUwGAggASgEEhAKCGZ1ZWxfcDk5GAkgASgEEhMKC3dhbGxfdXNfcDUwGAogASgEEhMKC3dhbGxfdXNfcDk5GAsgASgEEhgKEG1lbW9yeV9ieXRlc19tYXgYDCABKAQSDwoHYnJlYWtlchgNIAEoCRovCg1PdXRjb21lc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEiNgoRUGx1Z2luTG9nc1JlcXVlc3QSDgoGcGx1Z2luGAEgASgJEhEKCWxpbmVzX21heBgCIAEoDSJLChJQbHVnaW5Mb2dzUmVzcG9uc2USDAoEbm9kZRgBIAEoCRInCgVsaW5lcxgCIAMoCzIYLnJlam9pbi52MS5QbHVnaW5Mb2dMaW5lIksKDVBsdWdpbkxvZ0xpbmUSDQoFYXRfbXMYASABKAQSDgoGYnVja2V0GAIgASgJEg0KBWxldmVsGAMgASgJEgwKBHRleHQYBCABKAkiiAIKD0FjdGl2YXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcGx1Z2luGAIgASgJEiMKBHJvbGUYAyABKA4yFS5yZWpvaW4udjEuUGx1Z2luUm9sZRITCgZwYXJhbXMYBCABKAxIAIgBARIMCgRmdWVsGAUgASgEEhkKDG1lcmdlX29uX3B1dBgGIAEoCEgBiAEBEg8KB3dpdGhvdXQYByADKAkSDwoHZHJ5X3J1bhgIIAEoCBIWCg5hbGxvd191bmxhd2Z1bBgJIAEoCBISCgVlZGl0cxgKIAEoCEgCiAEBQgkKB19wYXJhbXNCDwoNX21lcmdlX29uX3B1dEIICgZfZWRpdHMiwgEKEEFjdGl2YXRlUmVzcG9uc2USDgoGZGlnZXN0GAEgASgJEg0KBWVwb2NoGAIgASgEEhYKDnByZXZpb3VzX2Vwb2NoGAMgASgEEigKB21lbWJlcnMYBCADKAsyFy5yZWpvaW4udjEuU3RhZ2VkTWVtYmVyEhUKDW5vZGVzX3JlYWNoZWQYBSABKA0SEwoLbm9kZXNfdG90YWwYBiABKA0SDwoHZHJ5X3J1bhgHIAEoCBIQCgh3YXJuaW5ncxgIIAMoCSJfCgxTdGFnZWRNZW1iZXISDAoEbm9kZRgBIAEoCRIOCgZhZ3JlZXMYAiABKAgSEQoJcmVoZWFyc2FsGAMgASgJEg0KBWNhbGxzGAQgASgNEg8KB21lc3NhZ2UYBSABKAkiVAoPUm9sbGJhY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIVCgh0b19lcG9jaBgCIAEoBEgAiAEBEg0KBWZvcmNlGAMgASgIQgsKCV90b19lcG9jaCJ9ChNSb2xsYmFja1JvbGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIVCgh0b19lcG9jaBgCIAEoBEgAiAEBEg0KBWZvcmNlGAMgASgIEiMKBHJvbGUYBCABKA4yFS5yZWpvaW4udjEuUGx1Z2luUm9sZUILCglfdG9fZXBvY2gicwoQUm9sbGJhY2tSZXNwb25zZRIhCgZidWNrZXQYASABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SEAoId2FybmluZ3MYBCADKAkiMQoMUGF1c2VSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIRCglpc19wYXVzZWQYAiABKAgicAoNUGF1c2VSZXNwb25zZRIhCgZidWNrZXQYASABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SEAoId2FybmluZ3MYBCADKAkieAoOVW5tZXJnZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEhcKCmZyb21fZXBvY2gYAiABKARIAIgBARIOCgZwbHVnaW4YAyABKAkSDwoHZHJ5X3J1bhgEIAEoCBINCgV0b2tlbhgFIAEoDEINCgtfZnJvbV9lcG9jaCL2AQoPVW5tZXJnZVByb2dyZXNzEhEKCXJld3JpdHRlbhgBIAEoBBIZChFyZXdyaXR0ZW5faW5fcGFydBgCIAEoBBIRCgl1bmNoYW5nZWQYAyABKAQSFAoMbm90X3JldGFpbmVkGAQgASgEEg4KBmZhaWxlZBgFIAEoBBIPCgdyZWFzb25zGAYgAygJEg0KBXRva2VuGAcgASgMEhcKD3BhcnRpdGlvbnNfZG9uZRgIIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAkgASgNEhcKD2luY29tcGxldGVfa2V5cxgKIAMoDBIQCgh3YXJuaW5ncxgLIAMoCSJuCg1TaGFkb3dSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwbHVnaW4YAiABKAkSEwoGcGFyYW1zGAMgASgMSACIAQESDAoEZnVlbBgEIAEoBBIPCgdwZXJjZW50GAUgASgNQgkKB19wYXJhbXMiXwoOU2hhZG93UmVzcG9uc2USIQoGYnVja2V0GAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAIgASgNEhMKC25vZGVzX3RvdGFsGAMgASgNIjUKE1NoYWRvd1JlcG9ydFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnJlcGxheRgCIAEoCCKeAwoUU2hhZG93UmVwb3J0UmVzcG9uc2USDgoGYWN0aXZlGAEgASgJEg4KBnNoYWRvdxgCIAEoCRINCgVjYWxscxgDIAEoBBIMCgRzYW1lGAQgASgEEhEKCWRpZmZlcmVudBgFIAEoBBIOCgZmYWlsZWQYBiABKAQSFAoMbGFzdF9mYWlsdXJlGAcgASgJEg8KB2Ryb3BwZWQYCCABKAQSMAoLZGlmZmVyZW5jZXMYCSADKAsyGy5yZWpvaW4udjEuU2hhZG93RGlmZmVyZW5jZRIXCg9hY3RpdmVfZnVlbF9wNTAYCiABKAQSFwoPYWN0aXZlX2Z1ZWxfcDk5GAsgASgEEhcKD3NoYWRvd19mdWVsX3A1MBgMIAEoBBIXCg9zaGFkb3dfZnVlbF9wOTkYDSABKAQSFAoMYWN0aXZlX2J5dGVzGA4gASgEEhQKDHNoYWRvd19ieXRlcxgPIAEoBBIVCg1ub2Rlc19yZWFjaGVkGBAgASgNEhMKC25vZGVzX3RvdGFsGBEgASgNEhEKCW5vZGVzX2N1dBgSIAEoDSI/ChBTaGFkb3dEaWZmZXJlbmNlEgsKA2tleRgBIAEoDBIOCgZhY3RpdmUYAiABKAkSDgoGc2hhZG93GAMgASgJKpMBCgtVcGxvYWRTdGFnZRIcChhVUExPQURfU1RBR0VfVU5TUEVDSUZJRUQQABIaChZVUExPQURfU1RBR0VfQ09NUElMSU5HEAESGQoVVVBMT0FEX1NUQUdFX0NIRUNLSU5HEAISGAoUVVBMT0FEX1NUQUdFX1NUQUdJTkcQAxIVChFVUExPQURfU1RBR0VfRE9ORRAEKnQKClBsdWdpblJvbGUSGwoXUExVR0lOX1JPTEVfVU5TUEVDSUZJRUQQABIYChRQTFVHSU5fUk9MRV9SRVNPTFZFUhABEhkKFVBMVUdJTl9ST0xFX1ZBTElEQVRPUhACEhQKEFBMVUdJTl9ST0xFX0JPVEgQAzKgCQoHUGx1Z2lucxJDCgRQdXNoEhYucmVqb2luLnYxLlB1c2hSZXF1ZXN0GhcucmVqb2luLnYxLlB1c2hSZXNwb25zZSII6uAYBDgBIAMoARJJCgZVcGxvYWQSFi5yZWpvaW4udjEuUHVzaFJlcXVlc3QaGS5yZWpvaW4udjEuVXBsb2FkUHJvZ3Jlc3MiCOrgGAQ4ASADKAEwARJNCgRMaXN0Eh0ucmVqb2luLnYxLkxpc3RQbHVnaW5zUmVxdWVzdBoeLnJlam9pbi52MS5MaXN0UGx1Z2luc1Jlc3BvbnNlIgbq4BgCCAESUwoGUmVtb3ZlEh4ucmVqb2luLnYxLlJlbW92ZVBsdWdpblJlcXVlc3QaHy5yZWpvaW4udjEuUmVtb3ZlUGx1Z2luUmVzcG9uc2UiCOrgGAQ4ASgBEk0KCERvd25sb2FkEhoucmVqb2luLnYxLkRvd25sb2FkUmVxdWVzdBobLnJlam9pbi52MS5Eb3dubG9hZFJlc3BvbnNlIgbq4BgCGAEwARJKCgdSZWxlYXNlEhkucmVqb2luLnYxLlJlbGVhc2VSZXF1ZXN0GhoucmVqb2luLnYxLlJlbGVhc2VSZXNwb25zZSII6uAYBDgBKAESTgoFU3RhdHMSHS5yZWpvaW4udjEuUGx1Z2luU3RhdHNSZXF1ZXN0Gh4ucmVqb2luLnYxLlBsdWdpblN0YXRzUmVzcG9uc2UiBurgGAIIARJLCgRMb2dzEhwucmVqb2luLnYxLlBsdWdpbkxvZ3NSZXF1ZXN0Gh0ucmVqb2luLnYxLlBsdWdpbkxvZ3NSZXNwb25zZSIG6uAYAggBEk0KCEFjdGl2YXRlEhoucmVqb2luLnYxLkFjdGl2YXRlUmVxdWVzdBobLnJlam9pbi52MS5BY3RpdmF0ZVJlc3BvbnNlIgjq4BgEOAEYAxJNCghSb2xsYmFjaxIaLnJlam9pbi52MS5Sb2xsYmFja1JlcXVlc3QaGy5yZWpvaW4udjEuUm9sbGJhY2tSZXNwb25zZSII6uAYBDgBGAMSVQoMUm9sbGJhY2tSb2xlEh4ucmVqb2luLnYxLlJvbGxiYWNrUm9sZVJlcXVlc3QaGy5yZWpvaW4udjEuUm9sbGJhY2tSZXNwb25zZSII6uAYBDgBGAMSRAoFUGF1c2USFy5yZWpvaW4udjEuUGF1c2VSZXF1ZXN0GhgucmVqb2luLnYxLlBhdXNlUmVzcG9uc2UiCOrgGAQ4ARgDEkwKB1VubWVyZ2USGS5yZWpvaW4udjEuVW5tZXJnZVJlcXVlc3QaGi5yZWpvaW4udjEuVW5tZXJnZVByb2dyZXNzIgjq4BgEOAEYAzABEkcKBlNoYWRvdxIYLnJlam9pbi52MS5TaGFkb3dSZXF1ZXN0GhkucmVqb2luLnYxLlNoYWRvd1Jlc3BvbnNlIgjq4BgEOAEYAxJXCgxTaGFkb3dSZXBvcnQSHi5yZWpvaW4udjEuU2hhZG93UmVwb3J0UmVxdWVzdBofLnJlam9pbi52MS5TaGFkb3dSZXBvcnRSZXNwb25zZSIG6uAYAhgDYgZwcm90bzM", [file_rejoin_v1_access, file_rejoin_v1_buckets]);
+export const file_rejoin_v1_plugins: GenFile =
+  /*@__PURE__*/
+  fileDesc(
+    "ChdyZWpvaW4vdjEvcGx1Z2lucy5wcm90bxIJcmVqb2luLnYxIk0KC1B1c2hSZXF1ZXN0EiUKBXN0YXJ0GAEgASgLMhQucmVqb2luLnYxLlB1c2hTdGFydEgAEg8KBWNodW5rGAIgASgMSABCBgoEcGFydCJUCglQdXNoU3RhcnQSEgoKc2l6ZV9ieXRlcxgBIAEoBBIOCgZzaGEyNTYYAiABKAkSEwoLc2NyaXB0X25hbWUYAyABKAkSDgoGcmVwYWNrGAQgASgIIqwBCgZQbHVnaW4SDgoGZGlnZXN0GAEgASgJEgwKBG5hbWUYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRISCgpzaXplX2J5dGVzGAQgASgEEhMKC2lzX3Jlc29sdmVyGAUgASgIEhQKDGlzX3ZhbGlkYXRvchgGIAEoCBIMCgRsYXdzGAcgAygJEiYKCWxhd19jaGVjaxgIIAEoCzITLnJlam9pbi52MS5MYXdDaGVjayJhCghMYXdDaGVjaxINCgVncmFkZRgBIAEoDRINCgVjYXNlcxgCIAEoBBITCgtmdWVsX21lZGlhbhgDIAEoBBIRCglmdWVsX21vc3QYBCABKAQSDwoHZmluZGluZxgFIAEoCSKlAQoMUHVzaFJlc3BvbnNlEiEKBnBsdWdpbhgBIAEoCzIRLnJlam9pbi52MS5QbHVnaW4SEwoLbm9kZXNfcmVhZHkYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SJQoIZXZpZGVuY2UYBCADKAsyEy5yZWpvaW4udjEuRXZpZGVuY2USEAoIY292ZXJhZ2UYBSABKAkSDwoHcmVtYXJrcxgGIAMoCSK2AQoOVXBsb2FkUHJvZ3Jlc3MSJQoFc3RhZ2UYASABKA4yFi5yZWpvaW4udjEuVXBsb2FkU3RhZ2USEwoLbm9kZXNfcmVhZHkYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SKgoIcmVmdXNhbHMYBCADKAsyGC5yZWpvaW4udjEuVXBsb2FkUmVmdXNhbBInCgZwdXNoZWQYBSABKAsyFy5yZWpvaW4udjEuUHVzaFJlc3BvbnNlIi4KDVVwbG9hZFJlZnVzYWwSDAoEbm9kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJIisKCEV2aWRlbmNlEhEKCWZpbGVfbmFtZRgBIAEoCRIMCgRqc29uGAIgASgJIhQKEkxpc3RQbHVnaW5zUmVxdWVzdCI/ChNMaXN0UGx1Z2luc1Jlc3BvbnNlEigKB3BsdWdpbnMYASADKAsyFy5yZWpvaW4udjEuUGx1Z2luU3RhdHVzIpYBCgxQbHVnaW5TdGF0dXMSIQoGcGx1Z2luGAEgASgLMhEucmVqb2luLnYxLlBsdWdpbhIQCghpc19yZWFkeRgCIAEoCBIPCgdidWNrZXRzGAMgAygJEhIKCnJlZmVyZW5jZXMYBCADKAkSFgoOaXNfcXVhcmFudGluZWQYBSABKAgSFAoMZGVmYXVsdF9mdWVsGAYgASgEIkcKD0Rvd25sb2FkUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGZGlnZXN0GAIgASgJEhQKDGFzX2NvbXBvbmVudBgDIAEoCCIhChBEb3dubG9hZFJlc3BvbnNlEg0KBWNodW5rGAEgASgMIiAKDlJlbGVhc2VSZXF1ZXN0Eg4KBnBsdWdpbhgBIAEoCSJNCg9SZWxlYXNlUmVzcG9uc2USDgoGZGlnZXN0GAEgASgJEhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0iJQoTUmVtb3ZlUGx1Z2luUmVxdWVzdBIOCgZwbHVnaW4YASABKAkiZQoUUmVtb3ZlUGx1Z2luUmVzcG9uc2USIQoGcGx1Z2luGAEgASgLMhEucmVqb2luLnYxLlBsdWdpbhIVCg1ub2Rlc19yZWFjaGVkGAIgASgNEhMKC25vZGVzX3RvdGFsGAMgASgNIjQKElBsdWdpblN0YXRzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcGx1Z2luGAIgASgJIkkKE1BsdWdpblN0YXRzUmVzcG9uc2USDAoEbm9kZRgBIAEoCRIkCgVzdGF0cxgCIAMoCzIVLnJlam9pbi52MS5HdWVzdFN0YXRzIswCCgpHdWVzdFN0YXRzEg4KBmJ1Y2tldBgBIAEoCRIOCgZwbHVnaW4YAiABKAkSDAoEcm9sZRgDIAEoCRINCgVjYWxscxgEIAEoBBISCgpyZW1lbWJlcmVkGAUgASgEEjUKCG91dGNvbWVzGAYgAygLMiMucmVqb2luLnYxLkd1ZXN0U3RhdHMuT3V0Y29tZXNFbnRyeRIMCgRmdWVsGAcgASgEEhAKCGZ1ZWxfcDUwGAggASgEEhAKCGZ1ZWxfcDk5GAkgASgEEhMKC3dhbGxfdXNfcDUwGAogASgEEhMKC3dhbGxfdXNfcDk5GAsgASgEEhgKEG1lbW9yeV9ieXRlc19tYXgYDCABKAQSDwoHYnJlYWtlchgNIAEoCRovCg1PdXRjb21lc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEiNgoRUGx1Z2luTG9nc1JlcXVlc3QSDgoGcGx1Z2luGAEgASgJEhEKCWxpbmVzX21heBgCIAEoDSJLChJQbHVnaW5Mb2dzUmVzcG9uc2USDAoEbm9kZRgBIAEoCRInCgVsaW5lcxgCIAMoCzIYLnJlam9pbi52MS5QbHVnaW5Mb2dMaW5lIksKDVBsdWdpbkxvZ0xpbmUSDQoFYXRfbXMYASABKAQSDgoGYnVja2V0GAIgASgJEg0KBWxldmVsGAMgASgJEgwKBHRleHQYBCABKAkiiAIKD0FjdGl2YXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcGx1Z2luGAIgASgJEiMKBHJvbGUYAyABKA4yFS5yZWpvaW4udjEuUGx1Z2luUm9sZRITCgZwYXJhbXMYBCABKAxIAIgBARIMCgRmdWVsGAUgASgEEhkKDG1lcmdlX29uX3B1dBgGIAEoCEgBiAEBEg8KB3dpdGhvdXQYByADKAkSDwoHZHJ5X3J1bhgIIAEoCBIWCg5hbGxvd191bmxhd2Z1bBgJIAEoCBISCgVlZGl0cxgKIAEoCEgCiAEBQgkKB19wYXJhbXNCDwoNX21lcmdlX29uX3B1dEIICgZfZWRpdHMiwgEKEEFjdGl2YXRlUmVzcG9uc2USDgoGZGlnZXN0GAEgASgJEg0KBWVwb2NoGAIgASgEEhYKDnByZXZpb3VzX2Vwb2NoGAMgASgEEigKB21lbWJlcnMYBCADKAsyFy5yZWpvaW4udjEuU3RhZ2VkTWVtYmVyEhUKDW5vZGVzX3JlYWNoZWQYBSABKA0SEwoLbm9kZXNfdG90YWwYBiABKA0SDwoHZHJ5X3J1bhgHIAEoCBIQCgh3YXJuaW5ncxgIIAMoCSJfCgxTdGFnZWRNZW1iZXISDAoEbm9kZRgBIAEoCRIOCgZhZ3JlZXMYAiABKAgSEQoJcmVoZWFyc2FsGAMgASgJEg0KBWNhbGxzGAQgASgNEg8KB21lc3NhZ2UYBSABKAkiVAoPUm9sbGJhY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIVCgh0b19lcG9jaBgCIAEoBEgAiAEBEg0KBWZvcmNlGAMgASgIQgsKCV90b19lcG9jaCJ9ChNSb2xsYmFja1JvbGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIVCgh0b19lcG9jaBgCIAEoBEgAiAEBEg0KBWZvcmNlGAMgASgIEiMKBHJvbGUYBCABKA4yFS5yZWpvaW4udjEuUGx1Z2luUm9sZUILCglfdG9fZXBvY2gicwoQUm9sbGJhY2tSZXNwb25zZRIhCgZidWNrZXQYASABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SEAoId2FybmluZ3MYBCADKAkiMQoMUGF1c2VSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIRCglpc19wYXVzZWQYAiABKAgicAoNUGF1c2VSZXNwb25zZRIhCgZidWNrZXQYASABKAsyES5yZWpvaW4udjEuQnVja2V0EhUKDW5vZGVzX3JlYWNoZWQYAiABKA0SEwoLbm9kZXNfdG90YWwYAyABKA0SEAoId2FybmluZ3MYBCADKAkieAoOVW5tZXJnZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEhcKCmZyb21fZXBvY2gYAiABKARIAIgBARIOCgZwbHVnaW4YAyABKAkSDwoHZHJ5X3J1bhgEIAEoCBINCgV0b2tlbhgFIAEoDEINCgtfZnJvbV9lcG9jaCL2AQoPVW5tZXJnZVByb2dyZXNzEhEKCXJld3JpdHRlbhgBIAEoBBIZChFyZXdyaXR0ZW5faW5fcGFydBgCIAEoBBIRCgl1bmNoYW5nZWQYAyABKAQSFAoMbm90X3JldGFpbmVkGAQgASgEEg4KBmZhaWxlZBgFIAEoBBIPCgdyZWFzb25zGAYgAygJEg0KBXRva2VuGAcgASgMEhcKD3BhcnRpdGlvbnNfZG9uZRgIIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAkgASgNEhcKD2luY29tcGxldGVfa2V5cxgKIAMoDBIQCgh3YXJuaW5ncxgLIAMoCSJuCg1TaGFkb3dSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwbHVnaW4YAiABKAkSEwoGcGFyYW1zGAMgASgMSACIAQESDAoEZnVlbBgEIAEoBBIPCgdwZXJjZW50GAUgASgNQgkKB19wYXJhbXMiXwoOU2hhZG93UmVzcG9uc2USIQoGYnVja2V0GAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAIgASgNEhMKC25vZGVzX3RvdGFsGAMgASgNIjUKE1NoYWRvd1JlcG9ydFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnJlcGxheRgCIAEoCCKeAwoUU2hhZG93UmVwb3J0UmVzcG9uc2USDgoGYWN0aXZlGAEgASgJEg4KBnNoYWRvdxgCIAEoCRINCgVjYWxscxgDIAEoBBIMCgRzYW1lGAQgASgEEhEKCWRpZmZlcmVudBgFIAEoBBIOCgZmYWlsZWQYBiABKAQSFAoMbGFzdF9mYWlsdXJlGAcgASgJEg8KB2Ryb3BwZWQYCCABKAQSMAoLZGlmZmVyZW5jZXMYCSADKAsyGy5yZWpvaW4udjEuU2hhZG93RGlmZmVyZW5jZRIXCg9hY3RpdmVfZnVlbF9wNTAYCiABKAQSFwoPYWN0aXZlX2Z1ZWxfcDk5GAsgASgEEhcKD3NoYWRvd19mdWVsX3A1MBgMIAEoBBIXCg9zaGFkb3dfZnVlbF9wOTkYDSABKAQSFAoMYWN0aXZlX2J5dGVzGA4gASgEEhQKDHNoYWRvd19ieXRlcxgPIAEoBBIVCg1ub2Rlc19yZWFjaGVkGBAgASgNEhMKC25vZGVzX3RvdGFsGBEgASgNEhEKCW5vZGVzX2N1dBgSIAEoDSI/ChBTaGFkb3dEaWZmZXJlbmNlEgsKA2tleRgBIAEoDBIOCgZhY3RpdmUYAiABKAkSDgoGc2hhZG93GAMgASgJKpMBCgtVcGxvYWRTdGFnZRIcChhVUExPQURfU1RBR0VfVU5TUEVDSUZJRUQQABIaChZVUExPQURfU1RBR0VfQ09NUElMSU5HEAESGQoVVVBMT0FEX1NUQUdFX0NIRUNLSU5HEAISGAoUVVBMT0FEX1NUQUdFX1NUQUdJTkcQAxIVChFVUExPQURfU1RBR0VfRE9ORRAEKnQKClBsdWdpblJvbGUSGwoXUExVR0lOX1JPTEVfVU5TUEVDSUZJRUQQABIYChRQTFVHSU5fUk9MRV9SRVNPTFZFUhABEhkKFVBMVUdJTl9ST0xFX1ZBTElEQVRPUhACEhQKEFBMVUdJTl9ST0xFX0JPVEgQAzKgCQoHUGx1Z2lucxJDCgRQdXNoEhYucmVqb2luLnYxLlB1c2hSZXF1ZXN0GhcucmVqb2luLnYxLlB1c2hSZXNwb25zZSII6uAYBDgBIAMoARJJCgZVcGxvYWQSFi5yZWpvaW4udjEuUHVzaFJlcXVlc3QaGS5yZWpvaW4udjEuVXBsb2FkUHJvZ3Jlc3MiCOrgGAQ4ASADKAEwARJNCgRMaXN0Eh0ucmVqb2luLnYxLkxpc3RQbHVnaW5zUmVxdWVzdBoeLnJlam9pbi52MS5MaXN0UGx1Z2luc1Jlc3BvbnNlIgbq4BgCCAESUwoGUmVtb3ZlEh4ucmVqb2luLnYxLlJlbW92ZVBsdWdpblJlcXVlc3QaHy5yZWpvaW4udjEuUmVtb3ZlUGx1Z2luUmVzcG9uc2UiCOrgGAQ4ASgBEk0KCERvd25sb2FkEhoucmVqb2luLnYxLkRvd25sb2FkUmVxdWVzdBobLnJlam9pbi52MS5Eb3dubG9hZFJlc3BvbnNlIgbq4BgCGAEwARJKCgdSZWxlYXNlEhkucmVqb2luLnYxLlJlbGVhc2VSZXF1ZXN0GhoucmVqb2luLnYxLlJlbGVhc2VSZXNwb25zZSII6uAYBDgBKAESTgoFU3RhdHMSHS5yZWpvaW4udjEuUGx1Z2luU3RhdHNSZXF1ZXN0Gh4ucmVqb2luLnYxLlBsdWdpblN0YXRzUmVzcG9uc2UiBurgGAIIARJLCgRMb2dzEhwucmVqb2luLnYxLlBsdWdpbkxvZ3NSZXF1ZXN0Gh0ucmVqb2luLnYxLlBsdWdpbkxvZ3NSZXNwb25zZSIG6uAYAggBEk0KCEFjdGl2YXRlEhoucmVqb2luLnYxLkFjdGl2YXRlUmVxdWVzdBobLnJlam9pbi52MS5BY3RpdmF0ZVJlc3BvbnNlIgjq4BgEOAEYAxJNCghSb2xsYmFjaxIaLnJlam9pbi52MS5Sb2xsYmFja1JlcXVlc3QaGy5yZWpvaW4udjEuUm9sbGJhY2tSZXNwb25zZSII6uAYBDgBGAMSVQoMUm9sbGJhY2tSb2xlEh4ucmVqb2luLnYxLlJvbGxiYWNrUm9sZVJlcXVlc3QaGy5yZWpvaW4udjEuUm9sbGJhY2tSZXNwb25zZSII6uAYBDgBGAMSRAoFUGF1c2USFy5yZWpvaW4udjEuUGF1c2VSZXF1ZXN0GhgucmVqb2luLnYxLlBhdXNlUmVzcG9uc2UiCOrgGAQ4ARgDEkwKB1VubWVyZ2USGS5yZWpvaW4udjEuVW5tZXJnZVJlcXVlc3QaGi5yZWpvaW4udjEuVW5tZXJnZVByb2dyZXNzIgjq4BgEOAEYAzABEkcKBlNoYWRvdxIYLnJlam9pbi52MS5TaGFkb3dSZXF1ZXN0GhkucmVqb2luLnYxLlNoYWRvd1Jlc3BvbnNlIgjq4BgEOAEYAxJXCgxTaGFkb3dSZXBvcnQSHi5yZWpvaW4udjEuU2hhZG93UmVwb3J0UmVxdWVzdBofLnJlam9pbi52MS5TaGFkb3dSZXBvcnRSZXNwb25zZSIG6uAYAhgDYgZwcm90bzM",
+    [file_rejoin_v1_access, file_rejoin_v1_buckets],
+  );
 
 /**
  * @generated from message rejoin.v1.PushRequest
@@ -24,27 +28,29 @@ export type PushRequest = Message<"rejoin.v1.PushRequest"> & {
   /**
    * @generated from oneof rejoin.v1.PushRequest.part
    */
-  part: {
-    /**
-     * @generated from field: rejoin.v1.PushStart start = 1;
-     */
-    value: PushStart;
-    case: "start";
-  } | {
-    /**
-     * @generated from field: bytes chunk = 2;
-     */
-    value: Uint8Array;
-    case: "chunk";
-  } | { case: undefined; value?: undefined };
+  part:
+    | {
+        /**
+         * @generated from field: rejoin.v1.PushStart start = 1;
+         */
+        value: PushStart;
+        case: "start";
+      }
+    | {
+        /**
+         * @generated from field: bytes chunk = 2;
+         */
+        value: Uint8Array;
+        case: "chunk";
+      }
+    | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message rejoin.v1.PushRequest.
  * Use `create(PushRequestSchema)` to create a new message.
  */
-export const PushRequestSchema: GenMessage<PushRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 0);
+export const PushRequestSchema: GenMessage<PushRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 0);
 
 /**
  * @generated from message rejoin.v1.PushStart
@@ -84,8 +90,7 @@ export type PushStart = Message<"rejoin.v1.PushStart"> & {
  * Describes the message rejoin.v1.PushStart.
  * Use `create(PushStartSchema)` to create a new message.
  */
-export const PushStartSchema: GenMessage<PushStart> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 1);
+export const PushStartSchema: GenMessage<PushStart> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 1);
 
 /**
  * @generated from message rejoin.v1.Plugin
@@ -142,8 +147,7 @@ export type Plugin = Message<"rejoin.v1.Plugin"> & {
  * Describes the message rejoin.v1.Plugin.
  * Use `create(PluginSchema)` to create a new message.
  */
-export const PluginSchema: GenMessage<Plugin> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 2);
+export const PluginSchema: GenMessage<Plugin> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 2);
 
 /**
  * How far a resolver was found to keep the laws of merging, at its upload.
@@ -191,8 +195,7 @@ export type LawCheck = Message<"rejoin.v1.LawCheck"> & {
  * Describes the message rejoin.v1.LawCheck.
  * Use `create(LawCheckSchema)` to create a new message.
  */
-export const LawCheckSchema: GenMessage<LawCheck> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 3);
+export const LawCheckSchema: GenMessage<LawCheck> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 3);
 
 /**
  * @generated from message rejoin.v1.PushResponse
@@ -242,8 +245,7 @@ export type PushResponse = Message<"rejoin.v1.PushResponse"> & {
  * Describes the message rejoin.v1.PushResponse.
  * Use `create(PushResponseSchema)` to create a new message.
  */
-export const PushResponseSchema: GenMessage<PushResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 4);
+export const PushResponseSchema: GenMessage<PushResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 4);
 
 /**
  * With each step, and once a second.
@@ -287,8 +289,7 @@ export type UploadProgress = Message<"rejoin.v1.UploadProgress"> & {
  * Describes the message rejoin.v1.UploadProgress.
  * Use `create(UploadProgressSchema)` to create a new message.
  */
-export const UploadProgressSchema: GenMessage<UploadProgress> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 5);
+export const UploadProgressSchema: GenMessage<UploadProgress> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 5);
 
 /**
  * @generated from message rejoin.v1.UploadRefusal
@@ -309,8 +310,7 @@ export type UploadRefusal = Message<"rejoin.v1.UploadRefusal"> & {
  * Describes the message rejoin.v1.UploadRefusal.
  * Use `create(UploadRefusalSchema)` to create a new message.
  */
-export const UploadRefusalSchema: GenMessage<UploadRefusal> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 6);
+export const UploadRefusalSchema: GenMessage<UploadRefusal> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 6);
 
 /**
  * @generated from message rejoin.v1.Evidence
@@ -331,20 +331,19 @@ export type Evidence = Message<"rejoin.v1.Evidence"> & {
  * Describes the message rejoin.v1.Evidence.
  * Use `create(EvidenceSchema)` to create a new message.
  */
-export const EvidenceSchema: GenMessage<Evidence> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 7);
+export const EvidenceSchema: GenMessage<Evidence> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 7);
 
 /**
  * @generated from message rejoin.v1.ListPluginsRequest
  */
-export type ListPluginsRequest = Message<"rejoin.v1.ListPluginsRequest"> & {
-};
+export type ListPluginsRequest = Message<"rejoin.v1.ListPluginsRequest"> & {};
 
 /**
  * Describes the message rejoin.v1.ListPluginsRequest.
  * Use `create(ListPluginsRequestSchema)` to create a new message.
  */
-export const ListPluginsRequestSchema: GenMessage<ListPluginsRequest> = /*@__PURE__*/
+export const ListPluginsRequestSchema: GenMessage<ListPluginsRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 8);
 
 /**
@@ -361,7 +360,8 @@ export type ListPluginsResponse = Message<"rejoin.v1.ListPluginsResponse"> & {
  * Describes the message rejoin.v1.ListPluginsResponse.
  * Use `create(ListPluginsResponseSchema)` to create a new message.
  */
-export const ListPluginsResponseSchema: GenMessage<ListPluginsResponse> = /*@__PURE__*/
+export const ListPluginsResponseSchema: GenMessage<ListPluginsResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 9);
 
 /**
@@ -413,8 +413,7 @@ export type PluginStatus = Message<"rejoin.v1.PluginStatus"> & {
  * Describes the message rejoin.v1.PluginStatus.
  * Use `create(PluginStatusSchema)` to create a new message.
  */
-export const PluginStatusSchema: GenMessage<PluginStatus> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 10);
+export const PluginStatusSchema: GenMessage<PluginStatus> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 10);
 
 /**
  * @generated from message rejoin.v1.DownloadRequest
@@ -444,8 +443,7 @@ export type DownloadRequest = Message<"rejoin.v1.DownloadRequest"> & {
  * Describes the message rejoin.v1.DownloadRequest.
  * Use `create(DownloadRequestSchema)` to create a new message.
  */
-export const DownloadRequestSchema: GenMessage<DownloadRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 11);
+export const DownloadRequestSchema: GenMessage<DownloadRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 11);
 
 /**
  * @generated from message rejoin.v1.DownloadResponse
@@ -461,7 +459,8 @@ export type DownloadResponse = Message<"rejoin.v1.DownloadResponse"> & {
  * Describes the message rejoin.v1.DownloadResponse.
  * Use `create(DownloadResponseSchema)` to create a new message.
  */
-export const DownloadResponseSchema: GenMessage<DownloadResponse> = /*@__PURE__*/
+export const DownloadResponseSchema: GenMessage<DownloadResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 12);
 
 /**
@@ -480,8 +479,7 @@ export type ReleaseRequest = Message<"rejoin.v1.ReleaseRequest"> & {
  * Describes the message rejoin.v1.ReleaseRequest.
  * Use `create(ReleaseRequestSchema)` to create a new message.
  */
-export const ReleaseRequestSchema: GenMessage<ReleaseRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 13);
+export const ReleaseRequestSchema: GenMessage<ReleaseRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 13);
 
 /**
  * @generated from message rejoin.v1.ReleaseResponse
@@ -507,8 +505,7 @@ export type ReleaseResponse = Message<"rejoin.v1.ReleaseResponse"> & {
  * Describes the message rejoin.v1.ReleaseResponse.
  * Use `create(ReleaseResponseSchema)` to create a new message.
  */
-export const ReleaseResponseSchema: GenMessage<ReleaseResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 14);
+export const ReleaseResponseSchema: GenMessage<ReleaseResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 14);
 
 /**
  * @generated from message rejoin.v1.RemovePluginRequest
@@ -526,7 +523,8 @@ export type RemovePluginRequest = Message<"rejoin.v1.RemovePluginRequest"> & {
  * Describes the message rejoin.v1.RemovePluginRequest.
  * Use `create(RemovePluginRequestSchema)` to create a new message.
  */
-export const RemovePluginRequestSchema: GenMessage<RemovePluginRequest> = /*@__PURE__*/
+export const RemovePluginRequestSchema: GenMessage<RemovePluginRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 15);
 
 /**
@@ -557,7 +555,8 @@ export type RemovePluginResponse = Message<"rejoin.v1.RemovePluginResponse"> & {
  * Describes the message rejoin.v1.RemovePluginResponse.
  * Use `create(RemovePluginResponseSchema)` to create a new message.
  */
-export const RemovePluginResponseSchema: GenMessage<RemovePluginResponse> = /*@__PURE__*/
+export const RemovePluginResponseSchema: GenMessage<RemovePluginResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 16);
 
 /**
@@ -583,7 +582,8 @@ export type PluginStatsRequest = Message<"rejoin.v1.PluginStatsRequest"> & {
  * Describes the message rejoin.v1.PluginStatsRequest.
  * Use `create(PluginStatsRequestSchema)` to create a new message.
  */
-export const PluginStatsRequestSchema: GenMessage<PluginStatsRequest> = /*@__PURE__*/
+export const PluginStatsRequestSchema: GenMessage<PluginStatsRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 17);
 
 /**
@@ -607,7 +607,8 @@ export type PluginStatsResponse = Message<"rejoin.v1.PluginStatsResponse"> & {
  * Describes the message rejoin.v1.PluginStatsResponse.
  * Use `create(PluginStatsResponseSchema)` to create a new message.
  */
-export const PluginStatsResponseSchema: GenMessage<PluginStatsResponse> = /*@__PURE__*/
+export const PluginStatsResponseSchema: GenMessage<PluginStatsResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 18);
 
 /**
@@ -702,8 +703,7 @@ export type GuestStats = Message<"rejoin.v1.GuestStats"> & {
  * Describes the message rejoin.v1.GuestStats.
  * Use `create(GuestStatsSchema)` to create a new message.
  */
-export const GuestStatsSchema: GenMessage<GuestStats> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 19);
+export const GuestStatsSchema: GenMessage<GuestStats> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 19);
 
 /**
  * @generated from message rejoin.v1.PluginLogsRequest
@@ -728,7 +728,8 @@ export type PluginLogsRequest = Message<"rejoin.v1.PluginLogsRequest"> & {
  * Describes the message rejoin.v1.PluginLogsRequest.
  * Use `create(PluginLogsRequestSchema)` to create a new message.
  */
-export const PluginLogsRequestSchema: GenMessage<PluginLogsRequest> = /*@__PURE__*/
+export const PluginLogsRequestSchema: GenMessage<PluginLogsRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 20);
 
 /**
@@ -754,7 +755,8 @@ export type PluginLogsResponse = Message<"rejoin.v1.PluginLogsResponse"> & {
  * Describes the message rejoin.v1.PluginLogsResponse.
  * Use `create(PluginLogsResponseSchema)` to create a new message.
  */
-export const PluginLogsResponseSchema: GenMessage<PluginLogsResponse> = /*@__PURE__*/
+export const PluginLogsResponseSchema: GenMessage<PluginLogsResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 21);
 
 /**
@@ -790,8 +792,7 @@ export type PluginLogLine = Message<"rejoin.v1.PluginLogLine"> & {
  * Describes the message rejoin.v1.PluginLogLine.
  * Use `create(PluginLogLineSchema)` to create a new message.
  */
-export const PluginLogLineSchema: GenMessage<PluginLogLine> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 22);
+export const PluginLogLineSchema: GenMessage<PluginLogLine> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 22);
 
 /**
  * @generated from message rejoin.v1.ActivateRequest
@@ -868,8 +869,7 @@ export type ActivateRequest = Message<"rejoin.v1.ActivateRequest"> & {
  * Describes the message rejoin.v1.ActivateRequest.
  * Use `create(ActivateRequestSchema)` to create a new message.
  */
-export const ActivateRequestSchema: GenMessage<ActivateRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 23);
+export const ActivateRequestSchema: GenMessage<ActivateRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 23);
 
 /**
  * @generated from message rejoin.v1.ActivateResponse
@@ -932,7 +932,8 @@ export type ActivateResponse = Message<"rejoin.v1.ActivateResponse"> & {
  * Describes the message rejoin.v1.ActivateResponse.
  * Use `create(ActivateResponseSchema)` to create a new message.
  */
-export const ActivateResponseSchema: GenMessage<ActivateResponse> = /*@__PURE__*/
+export const ActivateResponseSchema: GenMessage<ActivateResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 24);
 
 /**
@@ -978,8 +979,7 @@ export type StagedMember = Message<"rejoin.v1.StagedMember"> & {
  * Describes the message rejoin.v1.StagedMember.
  * Use `create(StagedMemberSchema)` to create a new message.
  */
-export const StagedMemberSchema: GenMessage<StagedMember> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 25);
+export const StagedMemberSchema: GenMessage<StagedMember> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 25);
 
 /**
  * @generated from message rejoin.v1.RollbackRequest
@@ -1009,8 +1009,7 @@ export type RollbackRequest = Message<"rejoin.v1.RollbackRequest"> & {
  * Describes the message rejoin.v1.RollbackRequest.
  * Use `create(RollbackRequestSchema)` to create a new message.
  */
-export const RollbackRequestSchema: GenMessage<RollbackRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 26);
+export const RollbackRequestSchema: GenMessage<RollbackRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 26);
 
 /**
  * @generated from message rejoin.v1.RollbackRoleRequest
@@ -1047,7 +1046,8 @@ export type RollbackRoleRequest = Message<"rejoin.v1.RollbackRoleRequest"> & {
  * Describes the message rejoin.v1.RollbackRoleRequest.
  * Use `create(RollbackRoleRequestSchema)` to create a new message.
  */
-export const RollbackRoleRequestSchema: GenMessage<RollbackRoleRequest> = /*@__PURE__*/
+export const RollbackRoleRequestSchema: GenMessage<RollbackRoleRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 27);
 
 /**
@@ -1081,7 +1081,8 @@ export type RollbackResponse = Message<"rejoin.v1.RollbackResponse"> & {
  * Describes the message rejoin.v1.RollbackResponse.
  * Use `create(RollbackResponseSchema)` to create a new message.
  */
-export const RollbackResponseSchema: GenMessage<RollbackResponse> = /*@__PURE__*/
+export const RollbackResponseSchema: GenMessage<RollbackResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 28);
 
 /**
@@ -1103,8 +1104,7 @@ export type PauseRequest = Message<"rejoin.v1.PauseRequest"> & {
  * Describes the message rejoin.v1.PauseRequest.
  * Use `create(PauseRequestSchema)` to create a new message.
  */
-export const PauseRequestSchema: GenMessage<PauseRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 29);
+export const PauseRequestSchema: GenMessage<PauseRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 29);
 
 /**
  * @generated from message rejoin.v1.PauseResponse
@@ -1137,8 +1137,7 @@ export type PauseResponse = Message<"rejoin.v1.PauseResponse"> & {
  * Describes the message rejoin.v1.PauseResponse.
  * Use `create(PauseResponseSchema)` to create a new message.
  */
-export const PauseResponseSchema: GenMessage<PauseResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 30);
+export const PauseResponseSchema: GenMessage<PauseResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 30);
 
 /**
  * @generated from message rejoin.v1.UnmergeRequest
@@ -1181,8 +1180,7 @@ export type UnmergeRequest = Message<"rejoin.v1.UnmergeRequest"> & {
  * Describes the message rejoin.v1.UnmergeRequest.
  * Use `create(UnmergeRequestSchema)` to create a new message.
  */
-export const UnmergeRequestSchema: GenMessage<UnmergeRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 31);
+export const UnmergeRequestSchema: GenMessage<UnmergeRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 31);
 
 /**
  * One step; the counts are its own.
@@ -1268,8 +1266,7 @@ export type UnmergeProgress = Message<"rejoin.v1.UnmergeProgress"> & {
  * Describes the message rejoin.v1.UnmergeProgress.
  * Use `create(UnmergeProgressSchema)` to create a new message.
  */
-export const UnmergeProgressSchema: GenMessage<UnmergeProgress> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 32);
+export const UnmergeProgressSchema: GenMessage<UnmergeProgress> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 32);
 
 /**
  * @generated from message rejoin.v1.ShadowRequest
@@ -1313,8 +1310,7 @@ export type ShadowRequest = Message<"rejoin.v1.ShadowRequest"> & {
  * Describes the message rejoin.v1.ShadowRequest.
  * Use `create(ShadowRequestSchema)` to create a new message.
  */
-export const ShadowRequestSchema: GenMessage<ShadowRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 33);
+export const ShadowRequestSchema: GenMessage<ShadowRequest> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 33);
 
 /**
  * @generated from message rejoin.v1.ShadowResponse
@@ -1340,8 +1336,7 @@ export type ShadowResponse = Message<"rejoin.v1.ShadowResponse"> & {
  * Describes the message rejoin.v1.ShadowResponse.
  * Use `create(ShadowResponseSchema)` to create a new message.
  */
-export const ShadowResponseSchema: GenMessage<ShadowResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_plugins, 34);
+export const ShadowResponseSchema: GenMessage<ShadowResponse> = /*@__PURE__*/ messageDesc(file_rejoin_v1_plugins, 34);
 
 /**
  * @generated from message rejoin.v1.ShadowReportRequest
@@ -1365,7 +1360,8 @@ export type ShadowReportRequest = Message<"rejoin.v1.ShadowReportRequest"> & {
  * Describes the message rejoin.v1.ShadowReportRequest.
  * Use `create(ShadowReportRequestSchema)` to create a new message.
  */
-export const ShadowReportRequestSchema: GenMessage<ShadowReportRequest> = /*@__PURE__*/
+export const ShadowReportRequestSchema: GenMessage<ShadowReportRequest> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 35);
 
 /**
@@ -1485,7 +1481,8 @@ export type ShadowReportResponse = Message<"rejoin.v1.ShadowReportResponse"> & {
  * Describes the message rejoin.v1.ShadowReportResponse.
  * Use `create(ShadowReportResponseSchema)` to create a new message.
  */
-export const ShadowReportResponseSchema: GenMessage<ShadowReportResponse> = /*@__PURE__*/
+export const ShadowReportResponseSchema: GenMessage<ShadowReportResponse> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 36);
 
 /**
@@ -1514,7 +1511,8 @@ export type ShadowDifference = Message<"rejoin.v1.ShadowDifference"> & {
  * Describes the message rejoin.v1.ShadowDifference.
  * Use `create(ShadowDifferenceSchema)` to create a new message.
  */
-export const ShadowDifferenceSchema: GenMessage<ShadowDifference> = /*@__PURE__*/
+export const ShadowDifferenceSchema: GenMessage<ShadowDifference> =
+  /*@__PURE__*/
   messageDesc(file_rejoin_v1_plugins, 37);
 
 /**
@@ -1556,8 +1554,7 @@ export enum UploadStage {
 /**
  * Describes the enum rejoin.v1.UploadStage.
  */
-export const UploadStageSchema: GenEnum<UploadStage> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_plugins, 0);
+export const UploadStageSchema: GenEnum<UploadStage> = /*@__PURE__*/ enumDesc(file_rejoin_v1_plugins, 0);
 
 /**
  * @generated from enum rejoin.v1.PluginRole
@@ -1589,8 +1586,7 @@ export enum PluginRole {
 /**
  * Describes the enum rejoin.v1.PluginRole.
  */
-export const PluginRoleSchema: GenEnum<PluginRole> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_plugins, 1);
+export const PluginRoleSchema: GenEnum<PluginRole> = /*@__PURE__*/ enumDesc(file_rejoin_v1_plugins, 1);
 
 /**
  * @generated from service rejoin.v1.Plugins
@@ -1605,7 +1601,7 @@ export const Plugins: GenService<{
     methodKind: "client_streaming";
     input: typeof PushRequestSchema;
     output: typeof PushResponseSchema;
-  },
+  };
   /**
    * Does what Push does, and streams progress: a large plugin is compiled for longer than a request may take. The work goes on
    * when the client leaves; a second upload of the same bytes waits for it.
@@ -1616,7 +1612,7 @@ export const Plugins: GenService<{
     methodKind: "bidi_streaming";
     input: typeof PushRequestSchema;
     output: typeof UploadProgressSchema;
-  },
+  };
   /**
    * @generated from rpc rejoin.v1.Plugins.List
    */
@@ -1624,7 +1620,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof ListPluginsRequestSchema;
     output: typeof ListPluginsResponseSchema;
-  },
+  };
   /**
    * Removes a plugin from the cluster: all nodes delete its bytes and what they compiled of them, also those that are away
    * now, when they are back. Refused with PLUGIN_IN_USE while a bucket has it bound, can be rolled back to it or tries it as
@@ -1636,7 +1632,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof RemovePluginRequestSchema;
     output: typeof RemovePluginResponseSchema;
-  },
+  };
   /**
    * The bytes of a plugin that a bucket uses or has used, so that a client can run it. Needs the role `read` in that bucket.
    *
@@ -1646,7 +1642,7 @@ export const Plugins: GenService<{
     methodKind: "server_streaming";
     input: typeof DownloadRequestSchema;
     output: typeof DownloadResponseSchema;
-  },
+  };
   /**
    * Closes the incidents of a plugin: lifts its quarantine, and restores a grade that live siblings have lowered.
    *
@@ -1656,7 +1652,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof ReleaseRequestSchema;
     output: typeof ReleaseResponseSchema;
-  },
+  };
   /**
    * What plugins cost on the queried node since it was started, and how their calls ended.
    *
@@ -1666,7 +1662,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof PluginStatsRequestSchema;
     output: typeof PluginStatsResponseSchema;
-  },
+  };
   /**
    * What a plugin has logged on the queried node, and why its calls failed.
    *
@@ -1676,7 +1672,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof PluginLogsRequestSchema;
     output: typeof PluginLogsResponseSchema;
-  },
+  };
   /**
    * Binds a plugin to a bucket in two phases. First every member compiles it, resolves its samples and reports the results; all
    * have to agree, byte for byte and in fuel. Then the bucket's row is edited under a new epoch. A member that cannot be reached
@@ -1690,7 +1686,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof ActivateRequestSchema;
     output: typeof ActivateResponseSchema;
-  },
+  };
   /**
    * Restores the binding of an earlier epoch immediately, under a new epoch: its plugin was activated before.
    *
@@ -1700,7 +1696,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof RollbackRequestSchema;
     output: typeof RollbackResponseSchema;
-  },
+  };
   /**
    * Like Rollback, for the resolver or the validator alone.
    *
@@ -1710,7 +1706,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof RollbackRoleRequestSchema;
     output: typeof RollbackResponseSchema;
-  },
+  };
   /**
    * Pauses or resumes a bucket's resolver. While it is paused, gets return siblings and puts add siblings; the validator still
    * runs.
@@ -1721,7 +1717,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof PauseRequestSchema;
     output: typeof PauseResponseSchema;
-  },
+  };
   /**
    * Undoes the merges on put of a resolver that is no longer bound. The bucket's current policy is applied to their retained inputs,
    * and the merged value or the siblings replace the wrong version. All primaries of a key must answer. A key whose merges cannot be
@@ -1734,7 +1730,7 @@ export const Plugins: GenService<{
     methodKind: "server_streaming";
     input: typeof UnmergeRequestSchema;
     output: typeof UnmergeProgressSchema;
-  },
+  };
   /**
    * Runs a resolver beside the bound one, on gets and puts that have siblings. Its result is compared, and neither stored nor
    * shown.
@@ -1745,7 +1741,7 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof ShadowRequestSchema;
     output: typeof ShadowResponseSchema;
-  },
+  };
   /**
    * What the comparison has shown, on all nodes that can be reached.
    *
@@ -1755,7 +1751,5 @@ export const Plugins: GenService<{
     methodKind: "unary";
     input: typeof ShadowReportRequestSchema;
     output: typeof ShadowReportResponseSchema;
-  },
-}> = /*@__PURE__*/
-  serviceDesc(file_rejoin_v1_plugins, 0);
-
+  };
+}> = /*@__PURE__*/ serviceDesc(file_rejoin_v1_plugins, 0);
