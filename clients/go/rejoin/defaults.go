@@ -23,8 +23,8 @@ const (
 )
 
 type outlinePlace struct {
-	// The names and indexes that lead to it in the outline.
-	path []any
+	// In the outline.
+	path treePath
 	// The names and ids that lead to it in the document.
 	steps []jsonText
 }
@@ -45,9 +45,9 @@ func findDefaults[T any](from, to jsonText, l layout) jsonText {
 	}
 	whole, paths := shownAs[T](outline), map[jsonText]bool{}
 	for _, name := range slices.Sorted(maps.Keys(found))[:min(len(found), trials-1)] {
-		trial, _ := decodeDocument[any](outline) // It is valid JSON.
+		trial := treeOf(jsonText(outline))
 		for _, owner := range found[name] {
-			fields, _ := owner.in(trial)
+			fields, _ := owner.path.in(trial)
 			if fields, isObject := fields.(map[string]any); isObject {
 				delete(fields, name)
 			}
@@ -64,21 +64,9 @@ func findDefaults[T any](from, to jsonText, l layout) jsonText {
 	return arrayOf(slices.Sorted(maps.Keys(paths)))
 }
 
-// shownAs is the tree of a document after decoding and encoding, or nil if a T cannot hold it.
-func shownAs[T any](document []byte) any {
-	// The document is our own trial, and an UnmarshalJSON may panic on a field that it lacks.
-	defer func() { _ = recover() }()
-	_, seen, err := readAs[T]([][]byte{document})
-	if err != nil {
-		return nil
-	}
-	tree, _ := decodeDocument[any](seen[0]) // It is valid JSON.
-	return tree
-}
-
 func noteEqual(whole, shown any, at outlinePlace, paths map[jsonText]bool) {
-	one, isInWhole := at.in(whole)
-	other, isShown := at.in(shown)
+	one, isInWhole := at.path.in(whole)
+	other, isShown := at.path.in(shown)
 	if !isInWhole || !isShown {
 		return
 	}
@@ -111,7 +99,7 @@ func (c candidates) outlineMembers(from, to jsonText, l layout, at outlinePlace)
 			members[index].value = absent
 			continue
 		}
-		if !from.isObject() || member.value.isObject() && !before.isObject() {
+		if before == absent || member.value.isObject() && !before.isObject() {
 			c[member.name] = append(c[member.name], at)
 		}
 		members[index].value = c.outline(before, member.value, l.field(member.name), at.field(member.name))
@@ -148,23 +136,7 @@ func (p outlinePlace) field(name string) outlinePlace {
 }
 
 func (p outlinePlace) within(step any, text jsonText) outlinePlace {
-	return outlinePlace{append(slices.Clip(p.path), step), append(slices.Clip(p.steps), text)}
-}
-
-func (p outlinePlace) in(tree any) (part any, isThere bool) {
-	for _, step := range p.path {
-		fields, _ := tree.(map[string]any)
-		items, _ := tree.([]any)
-		if index, isIndex := step.(int); !isIndex {
-			tree, isThere = fields[step.(string)]
-		} else if isThere = index < len(items); isThere {
-			tree = items[index]
-		}
-		if !isThere {
-			return nil, false
-		}
-	}
-	return tree, true
+	return outlinePlace{p.path.with(step), append(slices.Clip(p.steps), text)}
 }
 
 // shortened is a value that the type is likely to take in place of this one. An array keeps one item, in case it must

@@ -221,7 +221,7 @@ func (d *Document[T]) prepare(edited []byte, settles bool) (*preparedSave, error
 		from, chosen = d.base.documents, d.siblingLike(edited)
 	}
 	stored := textOf(from[chosen])
-	to, err := patch(stored, textOf(d.seen[chosen]), textOf(edited), d.layout, "$")
+	to, err := withChanges[T](stored, textOf(d.seen[chosen]), textOf(edited), d.layout)
 	if err != nil {
 		return nil, err
 	}

@@ -80,6 +80,13 @@ func RestoreAs[T any](b *Bucket, dump []byte) (*Document[T], error) {
 	if err != nil {
 		return nil, err
 	}
+	if d.defaults != nil {
+		_, defaults, err := readAs[T]([][]byte{d.defaults})
+		if err != nil {
+			return nil, err
+		}
+		d.defaults = defaults[0]
+	}
 	if d.seen = seen; len(values) > 1 {
 		d.Siblings = values
 	}

@@ -13,34 +13,38 @@ import (
 	"strings"
 )
 
-// patch returns the "to" of a save whose "from" is stored. It fails with UNCLEAR_EDIT.
-func patch(stored, seen, edited jsonText, l layout, path string) (jsonText, error) {
+// patch fails with UNCLEAR_EDIT.
+func (d *doubts) patch(stored, seen, edited jsonText, l layout, path treePath) (jsonText, error) {
 	if edited == null && seen.isArray() && l.isList() {
 		edited = "[]" // A nil slice has lost its members, and is still a list.
 	}
 	switch {
 	case seen == edited:
 		return stored, nil
+	// The type may leave out an object that it finds empty, although other writers have, or will have, members in it.
+	case edited == absent && seen.isObject() && stored.isObject() && d.mayGuess(path):
+		return d.patchObject(stored, seen, "{}", l, path)
+	// The type has filled the object in, and may or may not fill in the members that are left out.
+	case edited.isObject() && seen.isObject() && stored.isNothing() && d.mayGuess(path),
+		edited.isObject() && (seen.isObject() || seen.isNothing()) && stored.isObject():
+		return d.patchObject(stored, seen, edited, l, path)
 	case stored == seen && !l.hasParts():
 		return edited, nil
-	case edited.isObject() && seen.isObject() && (stored.isObject() || stored.isNothing()),
-		edited.isObject() && seen.isNothing() && stored.isObject():
-		return patchObject(stored, seen, edited, l, path)
 	case edited.isArray() && (seen.isArray() || seen.isNothing()) && stored.isArray():
-		return patchArray(stored.items(), seen.items(), edited.items(), l, path)
+		return d.patchArray(stored.items(), seen.items(), edited.items(), l, path)
 	}
 	return edited, nil
 }
 
-func patchObject(stored, seen, edited jsonText, l layout, path string) (jsonText, error) {
+func (d *doubts) patchObject(stored, seen, edited jsonText, l layout, path treePath) (jsonText, error) {
 	members, before, after := stored.members(), seen.members(), edited.members()
 	seenValues, editedValues := valuesByName(before), valuesByName(after)
-	exact, folded := make(map[string]int, len(members)), map[string]int{}
+	exact, folded, unseen := make(map[string]int, len(members)), map[string]int{}, map[jsonText]int{}
 	for index, member := range members {
 		exact[member.name] = index
 		// A struct reads such a member into the field whose name differs only in case.
 		if seenValues[member.name] == absent && editedValues[member.name] == absent {
-			folded[strings.ToLower(member.name)] = index
+			folded[strings.ToLower(member.name)], unseen[member.value] = index, index
 		}
 	}
 	for _, member := range before {
@@ -56,12 +60,20 @@ func patchObject(stored, seen, edited jsonText, l layout, path string) (jsonText
 		if !isStored {
 			index, isStored = folded[strings.ToLower(member.name)]
 		}
+		// A map may respell its keys, and a removal of one that is not stored may have no effect.
+		if was := seenValues[member.name]; !isStored && was != absent {
+			twin, hasTwin := unseen[was]
+			if (hasTwin || member.value == absent) && d.mayGuess(path.with(member.name)) && hasTwin {
+				index, isStored = twin, true
+				delete(unseen, was)
+			}
+		}
 		if !isStored {
 			index, members = len(members), append(members, jsonMember{member.name, member.label, absent})
 		}
 		target := &members[index]
 		var err error
-		target.value, err = patch(target.value, seenValues[member.name], member.value, l.field(target.name), path+"."+target.name)
+		target.value, err = d.patch(target.value, seenValues[member.name], member.value, l.field(target.name), path.with(member.name))
 		if err != nil {
 			return absent, err
 		}
@@ -80,7 +92,7 @@ func valuesByName(members []jsonMember) map[string]jsonText {
 	return values
 }
 
-func patchArray(stored, seen, edited []jsonText, l layout, path string) (jsonText, error) {
+func (d *doubts) patchArray(stored, seen, edited []jsonText, l layout, path treePath) (jsonText, error) {
 	pairs := pairItems(seen, edited, func(one, other jsonText) bool { return one == other }, func(item jsonText) jsonText { return item }, l)
 	pairs.pairByUniqueField(seen, edited)
 	if slices.Equal(pairs.openBefore, pairs.openAfter) {
@@ -114,7 +126,7 @@ func patchArray(stored, seen, edited []jsonText, l layout, path string) (jsonTex
 		case origins[source] != unpaired:
 			var err error
 			places[index] = origins[source]
-			items[index], err = patch(stored[places[index]], seen[source], edited[index], l.items(), fmt.Sprintf("%s[%d]", path, index))
+			items[index], err = d.patch(stored[places[index]], seen[source], edited[index], l.items(), path.with(index))
 			if err != nil {
 				return absent, err
 			}

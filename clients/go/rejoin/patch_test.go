@@ -46,7 +46,7 @@ func TestAPatchChangesOnlyWhatWasEdited(t *testing.T) {
 		"the same, appending":   {set, `[2.26,1.14]`, `[1.1,2.3]`, `[1.1,2.3,3]`, `[2.26,1.14,3]`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			expect(t, c.wanted)(patch(jsonText(c.stored), jsonText(c.seen), jsonText(c.edited), parseLayout(c.layout), "$"))
+			expect(t, c.wanted)(new(doubts).patch(jsonText(c.stored), jsonText(c.seen), jsonText(c.edited), parseLayout(c.layout), nil))
 		})
 	}
 }
@@ -177,7 +177,7 @@ func TestOneEditChangesOneStoredPathUnderAnyLossyCodec(t *testing.T) {
 		value := codec.read(document).(object)
 		stored, seen := text(document), text(value)
 		editBoth(random, document, value)
-		to, err := patch(stored, seen, text(value), layouts[round%2], "$")
+		to, err := new(doubts).patch(stored, seen, text(value), layouts[round%2], nil)
 		// A default can make an item look like one that was filtered out.
 		if Reason(err) == "UNCLEAR_EDIT" && codec.fills && codec.filters && unclear < 50 {
 			unclear++
@@ -195,6 +195,44 @@ func TestALongListIsPairedAlthoughEveryItemHasMoved(t *testing.T) {
 	list := func(items []string) jsonText { return jsonText("[" + strings.Join(items, ",") + "]") }
 	edited := list(seen[1:])
 	slices.Reverse(seen)
-	to, err := patch(list(stored), list(seen), edited, layout{}, "$")
+	to, err := new(doubts).patch(list(stored), list(seen), edited, layout{}, nil)
 	expect(t, "true")(to == list(stored[1:]), err)
+}
+
+type retrying struct {
+	Retry  *struct{ Max, Wait int } `json:"retry"`
+	Cart   map[string]int           `json:"cart,omitempty"`
+	Slots  map[time.Time]int        `json:"slots,omitempty"`
+	People map[string]struct{}      `json:"people,omitempty"`
+	Count  int                      `json:"count"`
+}
+
+func (r *retrying) UnmarshalJSON(text []byte) error {
+	type plain retrying
+	err := json.Unmarshal(text, (*plain)(r))
+	if r.Retry == nil {
+		r.Retry = &struct{ Max, Wait int }{3, 100}
+	}
+	return err
+}
+
+func TestGuessesAreReadBack(t *testing.T) {
+	nine := time.Date(2026, 1, 1, 9, 0, 0, 0, time.UTC)
+	slots := `{"slots":{"2026-01-01T09:00:00.000Z":1,"2026-01-02T09:00:00Z":2}}`
+	for _, c := range []struct {
+		stored, wanted jsonText
+		edit           func(*retrying)
+	}{
+		{`{}`, `{"retry":{"Max":5,"Wait":100}}`, func(r *retrying) { r.Retry.Max = 5 }},
+		{`{"cart":{"milk":1}}`, `{"cart":{}}`, func(r *retrying) { delete(r.Cart, "milk") }},
+		{`{"people":{"a":{"age":1},"b":{}}}`, `{"people":{"b":{}}}`, func(r *retrying) { delete(r.People, "a") }},
+		{jsonText(slots), `{"slots":{"2026-01-02T09:00:00Z":2}}`, func(r *retrying) { delete(r.Slots, nine) }},
+		{jsonText(slots), jsonText(strings.Replace(slots, ":1", ":7", 1)), func(r *retrying) { r.Slots[nine] = 7 }},
+		{`{"legacy":0}`, `{"legacy":0,"count":5}`, func(r *retrying) { r.Count = 5 }},
+	} {
+		values, seen, _ := readAs[retrying]([][]byte{[]byte(c.stored)})
+		c.edit(&values[0])
+		edited, _ := encodeDocument(&values[0])
+		expect(t, string(c.wanted))(withChanges[retrying](c.stored, textOf(seen[0]), textOf(edited), layout{}))
+	}
 }

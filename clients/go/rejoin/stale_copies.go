@@ -66,7 +66,7 @@ func (all traces) check() error {
 	for _, t := range all {
 		if t.isStale() {
 			return refused("STALE_VALUE", t.at.name+" seems to be a copy from before another writer's edit, which saving it would undo; "+
-				"call Reload and take it from Value again, save copies only with SaveCopy, or make the change in Edit if you mean it")
+				"call Reload, and then make the change to Value inside Edit, or save copies only with SaveCopy")
 		}
 	}
 	return nil

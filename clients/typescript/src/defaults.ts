@@ -82,7 +82,7 @@ function outlineOfFields(from: string | undefined, to: string, layout: Layout, a
   for (const [name, value] of fields) {
     const before = old?.get(name);
     if (before === value && fields.size > RECORD_FIELDS_MAX) continue;
-    if (!old || (isObject(value) && !isObject(before))) {
+    if (before === undefined || (isObject(value) && !isObject(before))) {
       const owners = found.get(name) ?? [];
       owners.push(at);
       found.set(name, owners);

@@ -308,7 +308,7 @@ export class OpenDocument<T> {
 }
 
 function staleValue(): RefusedError {
-  const problem = "`value` was assigned a copy from before the last save, and would undo another writer's edit";
+  const problem = "`value` was assigned without being read since the last save, and lacks another writer's edit";
   const message = `${problem}; call \`reload\` and start from \`value\` again, or save copies only with \`saveCopy\``;
   return new RefusedError({ reason: "STALE_VALUE", message });
 }

@@ -8,9 +8,8 @@ type Part = string | undefined;
 /** Whether `edited` is as `own` was in a place where `merged` differs from that. */
 export function undoesMerge(own: Part, merged: Part, edited: Part, layout: Layout): boolean {
   if (own === merged || edited === merged) return false;
-  if (edited === own) return true;
   const [before, after, now] = [own, merged, edited].map((part) => membersOf(part, layout));
-  if (!before || !after || !now) return false;
+  if (!before || !after || !now) return edited === own;
   return [...new Set([...before.keys(), ...after.keys()])].some((name) => {
     const inner = isObject(own) ? layoutOfField(layout, name) : layoutOfItems(layout);
     return undoesMerge(before.get(name), after.get(name), now.get(name), inner);

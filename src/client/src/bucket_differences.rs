@@ -38,7 +38,9 @@ pub(crate) async fn check_differences(
         "resolver" => !is_version_of(&asked.resolver, &found.resolver, &listed.plugins),
         "validator" => !is_version_of(&asked.validator, &found.validator, &listed.plugins),
         "type" => asked.r#type.split('@').next() != Some(&found.r#type),
-        name => ["edits", "exact"].contains(&name),
+        "edits" => asked.edits == Some(true),
+        "exact" => asked.exact == Some(true),
+        _ => false,
     };
     let vital = Vec::from_iter(names.iter().map(String::as_str).filter(is_vital)).join(", ");
     if !vital.is_empty() {

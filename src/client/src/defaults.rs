@@ -110,7 +110,7 @@ impl Candidates {
             if before == Some(value) && new.len() > RECORD_FIELDS_MAX {
                 continue;
             }
-            if old.is_none() || (value.starts_with('{') && before.is_none_or(|it| it == "null")) {
+            if before.is_none_or(|before| before == "null" && value.starts_with('{')) {
                 self.0.entry(name.clone()).or_default().push(at.clone());
             }
             let part = self.outline(before, value, layout.child(name), &at.field(name))?;

@@ -94,7 +94,7 @@ def _outline_fields(start: Json, to: dict[str, Json], layout: Layout, at: _Place
         before = _ABSENT if is_new else start.get(name, _ABSENT)
         if len(to) > _RECORD_FIELDS_MAX and (before is value or before == value):
             continue
-        if is_new or (isinstance(value, dict) and not isinstance(before, dict)):
+        if before is _ABSENT or (isinstance(value, dict) and not isinstance(before, dict)):
             found.setdefault(name, []).append(at)
         outline[name] = _outline(before, value, layout.field(name), at.within(name, name), found)
     return outline

@@ -174,7 +174,7 @@ class Document(Generic[T]):
     def _check_current(self, draft: Draft) -> None:
         if self._suspect and undoes_merge(self._suspect.tree, self._draft.tree, draft.tree, self._layout):
             raise RefusedError(
-                "`value` was assigned a copy from before the last save, and would undo another writer's edit;"
+                "`value` was assigned without being read since the last save, and lacks another writer's edit;"
                 " call `reload` and start from `value` again, or save copies only with `save_copy`",
                 reason="STALE_VALUE",
             )

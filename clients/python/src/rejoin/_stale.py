@@ -12,10 +12,8 @@ def undoes_merge(own: Json, merged: Json, edited: Json, layout: Layout) -> bool:
     """Whether `edited` is as `own` was in a place where `merged` differs from that."""
     if merged in (own, edited):
         return False
-    if edited == own:
-        return True
     if not (isinstance(own, dict | list) and type(own) is type(merged) is type(edited)):
-        return False
+        return bool(edited == own)
     before, after, now = (_members(part, layout) for part in (own, merged, edited))
     return any(
         undoes_merge(

@@ -6,7 +6,9 @@ use super::{OpenDocument, PreparedSave};
 use crate::bucket::Bucket;
 use crate::codec::{decode, encode};
 use crate::error::Error;
+use crate::patch::Patch;
 use crate::save::SaveBase;
+use rejoin_edits::Layout;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -86,14 +88,25 @@ impl Bucket {
         // What this version of the type adds or drops is no change.
         let as_seen = |json: &str| encode(&decode::<T>(json.as_bytes())?);
         let mut document = OpenDocument::new(self, &dump.key, dump.base.into())?;
-        document.seen = as_seen(&dump.seen)?;
         document.value = decode(dump.edited.as_bytes())?;
+        // A `HashSet` has another order each time that it is read. So what was seen is this very value, with its changes undone.
+        let edited = encode(&document.value)?;
+        document.seen = match Patch::without_guesses()
+            .apply([&edited, &dump.edited, &dump.seen], &Layout::Auto)
+        {
+            Ok(seen) => seen.into_owned(),
+            Err(_) => as_seen(&dump.seen)?,
+        };
         if let Some(save) = dump.pending {
             document.pending = Some(PreparedSave {
                 from: save.from.into(),
                 to: save.to.into(),
                 defaults: save.defaults,
-                edited: as_seen(&save.edited)?,
+                edited: if save.edited == dump.edited {
+                    edited
+                } else {
+                    as_seen(&save.edited)?
+                },
             });
         }
         Ok(document)

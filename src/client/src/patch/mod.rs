@@ -8,6 +8,7 @@
 use crate::pairing::{Fields, Origins, fields, items, origins, predecessors};
 use rejoin_edits::Layout;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 /// The JSON pointer of a part for which it is unclear what the application's change means for what is stored.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,18 +18,22 @@ pub struct UnclearPart(pub String);
 #[derive(Debug, Default)]
 pub struct Patch {
     path: String,
-    /// An object that the type has filled in is stored with all its fields, and not only with the changed ones.
-    fills_whole: bool,
+    /// A changed object also gets the fields that only the type has supplied, because it could not be read without them.
+    pub adds_defaults: bool,
     /// The parts that may not read back as they were edited, such as lists whose items were paired by position alone.
     pub guesses: Vec<String>,
+    /// Those that did not in an earlier application.
+    pub wrong: BTreeSet<String>,
+    /// For a result that nobody reads back.
+    never_guesses: bool,
 }
 
 type Patched<'a> = Result<Cow<'a, str>, UnclearPart>;
 
 impl Patch {
-    pub fn filling_whole() -> Self {
+    pub fn without_guesses() -> Self {
         Self {
-            fills_whole: true,
+            never_guesses: true,
             ..Self::default()
         }
     }
@@ -41,12 +46,12 @@ impl Patch {
         if seen == edited {
             return Ok(stored.into());
         }
-        if stored == seen {
+        // Inside an object, the type may have left out one that has become empty.
+        if stored == seen && !seen.starts_with('{') {
             return Ok(edited.into());
         }
         // The type may have filled in an object that is not stored.
-        let is_filled = stored == "null" && seen.starts_with('{') && !self.fills_whole;
-        self.guesses.extend(is_filled.then(|| self.path.clone()));
+        let is_filled = stored == "null" && seen.starts_with('{') && self.may_guess("");
         let object = if is_filled { "{}" } else { stored };
         if let [Some(stored), Some(seen), Some(edited)] = [object, seen, edited].map(fields) {
             self.apply_to_fields(stored, &seen, edited, layout)
@@ -55,6 +60,14 @@ impl Patch {
         } else {
             Ok(edited.into())
         }
+    }
+
+    /// Has the part at this step from here read back. Returns false if a guess for it has proved wrong before.
+    fn may_guess(&mut self, step: &str) -> bool {
+        let path = self.path.clone() + step;
+        let is_open = !self.never_guesses && !self.wrong.contains(&path);
+        self.guesses.push(path);
+        is_open
     }
 
     fn apply_within<'a>(
@@ -78,17 +91,38 @@ impl Patch {
         layout: &Layout,
     ) -> Patched<'a> {
         let mut changed = Vec::new();
-        for (name, seen) in seen {
-            match edited.remove(name) {
-                Some(edited) if edited == *seen => {}
-                Some(edited) => {
-                    let texts = [stored.remove(name).unwrap_or("null"), seen, edited];
-                    changed.push((name.clone(), self.apply_within(name, texts, layout)?));
-                }
-                None if stored.remove(name).is_some() => {}
-                // The type may have respelled the name.
-                None => self.guesses.push(format!("{}{}", self.path, step(name))),
+        for (name, &was) in seen {
+            let now = edited.remove(name);
+            if now == Some(was) && !self.adds_defaults {
+                continue;
             }
+            // The type may have read it from another name, such as an alias or a key that it respells.
+            let is_twin =
+                |(other, text): &(&String, &&str)| **text == was && !seen.contains_key(*other);
+            let twin = || stored.iter().find(is_twin).map(|(other, _)| other.clone());
+            let stored_name = match (!stored.contains_key(name)).then(twin) {
+                Some(twin) if (twin.is_some() || now.is_none()) && self.may_guess(&step(name)) => {
+                    twin
+                }
+                _ => None,
+            };
+            let stored_name = stored_name.unwrap_or_else(|| name.clone());
+            let text = match (stored.remove(&stored_name), now) {
+                (None, Some(now)) if now == was => now.into(),
+                (old, Some(now)) => {
+                    self.apply_within(name, [old.unwrap_or("null"), was, now], layout)?
+                }
+                // The type may leave out an object that it finds empty, although other writers have, or will have, fields in it.
+                (Some(old), None)
+                    if old.starts_with('{')
+                        && stored_name == *name
+                        && self.may_guess(&step(name)) =>
+                {
+                    self.apply_within(name, [old, was, "{}"], layout)?
+                }
+                (_, None) => continue,
+            };
+            changed.push((stored_name, text));
         }
         stored.extend(edited);
         changed.extend(stored.into_iter().map(|(name, text)| (name, text.into())));
