@@ -110,7 +110,8 @@ impl Run {
         if bucket.zoning.is_per_zone {
             layout.zones = vec!["a", "a", "b", "b", "b"];
         }
-        let service = Service::new(seed, layout, plugins);
+        let mut service = Service::new(seed, layout, plugins);
+        service.uses_tokens = seed % 3 == 1 && bucket.w > 1;
         let mut run = Self {
             consumer: Consumer::new(
                 &service.placement(),
@@ -363,13 +364,15 @@ impl Run {
             self.clients
                 .event(client, &request, context.unwrap_or_default())
         };
+        let is_write = matches!(event, Event::Put { .. });
         self.service.submit_at(node, event);
         self.open.insert(index, loses_reply);
         let now_ms = self.service.cluster.now_ms;
         let time = now_ms..now_ms + TIMEOUT_MS + TRANSIT_MS;
         self.history.attempts.push(Attempt {
             request,
-            node: Some(node),
+            // The repeat of a write may be served on the other side of a cut.
+            node: (!self.service.uses_tokens || !is_write).then_some(node),
             context: read,
             time,
             outcome: Outcome::Unknown,

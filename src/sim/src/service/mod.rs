@@ -7,6 +7,7 @@
 mod directory;
 mod faults;
 mod members;
+mod tokens;
 
 use crate::clocks::Clocks;
 use crate::cluster::Cluster;
@@ -42,6 +43,7 @@ use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::ring::member::Member;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokens::RepeatedWrite;
 
 /// The nodes of [`Layout::hasty`].
 pub const NODES: usize = 5;
@@ -59,6 +61,8 @@ pub struct Service {
     /// The versions with an expiry that were sent to a replica.
     pub expiring: Vec<Version>,
     pub plugin_calls: usize,
+    /// Whether each write gets a token, and is sent twice.
+    pub uses_tokens: bool,
     layout: Layout,
     plugins: Plugins,
     directory: Directory,
@@ -69,6 +73,7 @@ pub struct Service {
     keeps_changing: bool,
     /// The node at which each client waits, and what it learns if that node crashes.
     waiting: BTreeMap<ClientId, (usize, Outcome)>,
+    repeated: BTreeMap<ClientId, RepeatedWrite>,
     arrived: Option<(ClientId, Outcome)>,
 }
 
@@ -105,6 +110,8 @@ pub enum Outcome {
 
 pub enum Cue {
     Client(ClientId, Outcome),
+    /// The second attempt of a write with a token.
+    Repeat(ClientId),
     Fault,
     Restart(usize),
     ChangeMembers,
@@ -167,6 +174,7 @@ impl Service {
             end_ms: RUN_MS_MAX,
             expiring: Vec::new(),
             plugin_calls: 0,
+            uses_tokens: false,
             directory: Directory::new(members, &layout.buckets),
             layout,
             plugins,
@@ -175,6 +183,7 @@ impl Service {
             is_lossy: false,
             keeps_changing: false,
             waiting: BTreeMap::new(),
+            repeated: BTreeMap::new(),
             arrived: None,
         };
         service.set_lossy(false);
@@ -236,13 +245,28 @@ impl Service {
 
     /// Sends a client's request to any node that serves.
     pub fn submit(&mut self, request: Event) {
-        let nodes = 0..self.cluster.nodes.len();
-        let serving = Vec::from_iter(nodes.filter(|node| self.serves(*node)));
-        let node = serving[self.cluster.rng.random_range(0..serving.len())];
+        let node = self.any_serving();
         self.submit_at(node, request);
     }
 
     pub fn submit_at(&mut self, node: usize, request: Event) {
+        match request {
+            Event::Put {
+                client,
+                request,
+                timeout_ms,
+            } if self.uses_tokens => self.send_with_token(node, client, request, timeout_ms),
+            request => self.deliver(node, request),
+        }
+    }
+
+    fn any_serving(&mut self) -> usize {
+        let nodes = 0..self.cluster.nodes.len();
+        let serving = Vec::from_iter(nodes.filter(|node| self.serves(*node)));
+        serving[self.cluster.rng.random_range(0..serving.len())]
+    }
+
+    fn deliver(&mut self, node: usize, request: Event) {
         let unheard = || PutError::Unheard {
             cause: UnknownCause::Shortage,
             reason: "the node crashed".to_owned(),
@@ -405,7 +429,8 @@ impl Scenario for Service {
 
     fn on_cue(&mut self, cue: Cue) {
         match cue {
-            Cue::Client(client, outcome) => self.arrived = Some((client, outcome)),
+            Cue::Client(client, outcome) => self.arrived = self.on_ended(client, outcome),
+            Cue::Repeat(client) => self.repeat(client),
             Cue::Fault => self.inject_fault(),
             Cue::Restart(node) if self.cluster.nodes[node].is_up() => {}
             Cue::Restart(node) => self.start(node),
