@@ -7,7 +7,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::put::offer::{Offer, RefusalCause};
+use rejoin_core::coordinator::put::tokens::offer::{Offer, RefusalCause};
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
     PutError, PutReply, PutRequest, Resolved, Ttl, WriteOptions,

@@ -1,7 +1,7 @@
 //! The bytes that buckets which merge edits add to versions, contexts and the catalog (`docs/formats.md`).
 
 use bytes::Bytes;
-use rejoin_core::bucket::Properties;
+use rejoin_core::bucket::{BucketKind, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::document;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
@@ -48,7 +48,7 @@ fn catalog_with_such_a_bucket_is_of_format_6() {
     const GOLDEN: &str = "0602010362016201026e3115660302020100808040000000008006226175746f22";
     let name = BucketName::new("b").unwrap();
     let bucket = Properties {
-        edits: Some(Layout::Auto.into()),
+        kind: BucketKind::Edits(Layout::Auto.into()),
         ..Properties::default()
     };
     let mut catalog = Catalog::default();

@@ -39,6 +39,16 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
+/// Tells apart the questions that one request asks its plugins, so that a late answer is not taken for that to a later one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct QuestionNumber(u32);
+
+impl QuestionNumber {
+    pub fn next(self) -> Self {
+        Self(self.0.wrapping_add(1))
+    }
+}
+
 /// Names one request; replies carry it back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {

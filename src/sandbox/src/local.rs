@@ -23,7 +23,7 @@ use rejoin_core::reconcile::question::canonical;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::verdict::Verdict;
-use rejoin_core::reconcile::verdict::believe;
+use rejoin_core::reconcile::verdict::check_resolution;
 use rejoin_system::supervisor::Supervisor;
 use wasmtime::component::Component;
 
@@ -98,7 +98,7 @@ impl LocalResolver {
             binding: self.binding.clone(),
             ask: Ask::Resolve(siblings.clone()),
         };
-        believe(
+        check_resolution(
             self.answer(&question),
             &self.binding,
             &siblings,

@@ -93,6 +93,7 @@ pub(crate) fn carry_out<S: Scenario>(scenario: &mut S, node: usize, effects: Vec
             }
             Effect::Ask {
                 request_id,
+                number,
                 question,
                 timeout_ms,
                 ..
@@ -100,11 +101,16 @@ pub(crate) fn carry_out<S: Scenario>(scenario: &mut S, node: usize, effects: Vec
                 let call = PluginCall {
                     node,
                     request_id,
+                    number,
                     question,
                     timeout_ms,
                 };
                 if let Some((after_ms, answer)) = scenario.answer(call) {
-                    let task = Task::Input(Event::Answered { request_id, answer });
+                    let task = Task::Input(Event::Answered {
+                        request_id,
+                        number,
+                        answer,
+                    });
                     scenario.cluster().schedule(after_ms, node, task);
                 }
             }

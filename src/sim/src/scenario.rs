@@ -11,7 +11,7 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::names::{NodeId, RequestId};
+use rejoin_core::names::{NodeId, QuestionNumber, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::ring::placement::Placement;
@@ -24,6 +24,7 @@ pub type View = (Arc<Placement>, Arc<BucketTable>);
 pub struct PluginCall {
     pub node: usize,
     pub request_id: RequestId,
+    pub number: QuestionNumber,
     pub question: Question,
     pub timeout_ms: u64,
 }

@@ -25,8 +25,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         needs_edits_choice: false,
         validator_level: String::new(),
         layout: properties
-            .edits
-            .as_ref()
+            .layout()
             .map(ToString::to_string)
             .unwrap_or_default(),
         uses_write_tokens: false,
@@ -71,7 +70,7 @@ pub fn encode_bucket_at(
         incident,
         uses_write_tokens: properties.has_write_tokens || properties.is_exact(),
         validator_level: if properties.validator.is_some() {
-            catalog.validator_sight(properties).name().to_owned()
+            catalog.validator_level(properties).name().to_owned()
         } else {
             String::new()
         },

@@ -7,7 +7,7 @@ use rejoin_core::bucket::check_binding;
 use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::bucket::zones::{QuorumScope, Zoning};
 use rejoin_core::bucket::{
-    Ack, Binding, DataType, GuestLimits, Policy, Properties, PropertiesError,
+    Ack, Binding, BucketKind, DataType, GuestLimits, Policy, Properties, PropertiesError,
 };
 use rejoin_core::collection::{Separator, SeparatorError};
 use rejoin_core::coordinator::request::ZoneTerms;
@@ -114,7 +114,6 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
             .filter(|bytes| *bytes > 0)
             .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
-        edits: properties.edits().then(Default::default),
         keeps_expiry: properties.keep_expiry(),
         has_write_tokens: properties.write_tokens(),
         generation: defaults.generation,
@@ -124,7 +123,12 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
             "" | CALLER_IDS => true,
             _ => return Err(PropertiesDecodeError::RequestIds),
         },
-        data_type: decode_type(&properties)?,
+        kind: match (decode_type(&properties)?, properties.edits()) {
+            (None, false) => BucketKind::Values,
+            (None, true) => BucketKind::Edits(Default::default()),
+            (Some(data_type), false) => BucketKind::Typed(data_type),
+            (Some(_), true) => return Err(PropertiesError::NotWithEdits("a `type`").into()),
+        },
         zoning: decode_zoning(&properties)?,
         retention: decode_retention(&properties),
         feed: decode_feed(&properties)?,
@@ -204,12 +208,9 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         value_bytes_max: Some(properties.value_bytes_max as u64),
         value_bytes_warn: Some(properties.value_bytes_warn.unwrap_or(0) as u64),
         ttl_ms: Some(properties.ttl_ms.unwrap_or(0)),
-        edits: properties.edits.as_ref().map(|_| true),
+        edits: properties.layout().map(|_| true),
         write_tokens: properties.has_write_tokens.then_some(true),
-        keep_expiry: properties
-            .data_type
-            .as_ref()
-            .map(|_| properties.keeps_expiry),
+        keep_expiry: properties.data_type().map(|_| properties.keeps_expiry),
         retain_merges: Some(properties.retention.merges as u32),
         retain_ms: Some(properties.retention.age_ms),
         ancestors: Some(u32::from(properties.ancestors)),
@@ -227,14 +228,10 @@ pub fn encode(properties: &Properties) -> proto::Properties {
             .map(|separator| separator.to_string())
             .unwrap_or_default(),
         r#type: properties
-            .data_type
-            .as_ref()
+            .data_type()
             .map(|data_type| data_type.name.clone())
             .unwrap_or_default(),
-        exact: properties
-            .data_type
-            .as_ref()
-            .map(|data_type| data_type.is_exact),
+        exact: properties.data_type().map(|data_type| data_type.is_exact),
         ..proto::Properties::default()
     };
     guests::encode_onto(&mut encoded, properties);

@@ -79,10 +79,7 @@ pub fn update(
         };
         take(&mut wanted, given, path).ok_or_else(unknown)?;
     }
-    let type_before = before
-        .data_type
-        .as_ref()
-        .map_or("", |data_type| &data_type.name);
+    let type_before = before.data_type().map_or("", |data_type| &data_type.name);
     if wanted.r#type != type_before || wanted.exact.unwrap_or(false) != before.is_exact() {
         return Err(PropertiesDecodeError::TypeIsFixed);
     }

@@ -20,7 +20,7 @@ use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
-use rejoin_core::coordinator::put::offer::{Offer, OfferRefusal};
+use rejoin_core::coordinator::put::tokens::offer::{Offer, OfferRefusal};
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
     PutError, PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,

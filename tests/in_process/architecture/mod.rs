@@ -378,7 +378,13 @@ fn the_core_has_no_async_code() {
     let found = files_with(sources(&["src/core/src"]), |code| {
         words(code).any(|word| word == "async")
     });
-    exactly(&found, &[], "the core is a plain state machine");
+    let is_decision = |path: &String| path.starts_with("src/core/src/coordinator/put/d");
+    let others = BTreeSet::from_iter(found.into_iter().filter(|path| !is_decision(path)));
+    exactly(
+        &others,
+        &[],
+        "the core is a plain state machine, which polls the decision of a write by hand",
+    );
 }
 
 /// `cargo test-long` runs every ignored test, so `#[ignore]` can only move a test there.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::{Binding, ValidatorSight};
+use rejoin_core::bucket::{Binding, ValidatorLevel};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGIN_BYTES_DEFAULT};
 use rejoin_core::names::{BucketName, Key};
@@ -428,12 +428,12 @@ async fn validator_sees_writes_only_if_it_asks_for_them() {
         (
             "next, { params }",
             "if (!next.action) throw 'no action';",
-            ValidatorSight::Views,
+            ValidatorLevel::Views,
         ),
         (
             "next, { caller } = {}",
             "if (!caller) throw 'who?';",
-            ValidatorSight::Stored,
+            ValidatorLevel::Stored,
         ),
     ] {
         let script = Loaded::new(&format!(

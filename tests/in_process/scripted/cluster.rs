@@ -5,16 +5,21 @@
 use super::Command;
 use super::notation::{Names, listed};
 use bytes::Bytes;
-use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
+use rejoin_core::bucket::{Ack, Binding, BucketKind, BucketTable, DataType, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, ReadOptions, Ttl, WriteOptions};
+use rejoin_core::coordinator::condition::WriteCondition;
+use rejoin_core::coordinator::request::{
+    GetRequest, PutRequest, ReadOptions, Ttl, WriteKind, WriteOptions, WriteTerms,
+};
+use rejoin_core::coordinator::token::{TokenUse, WriteToken};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::update::{StateView, Update, UpdateEffect, UpdateOutcome};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::key_range::KeyRange;
@@ -76,7 +81,16 @@ fn properties(command: &Command<'_>) -> Properties {
         Some("resolver") => Policy::Resolver(Binding::new(RESOLVER)),
         Some(other) => panic!("no policy {other}"),
     };
+    let kind = match command.get("kind") {
+        None => BucketKind::Values,
+        Some("edits") => BucketKind::Edits(Arc::default()),
+        Some(name) => BucketKind::Typed(DataType {
+            name: name.to_owned(),
+            is_exact: false,
+        }),
+    };
     let properties = Properties {
+        kind,
         n: command.number("n").unwrap_or(3),
         r: command.number("r").unwrap_or(2),
         w: command.number("w").unwrap_or(2),
@@ -146,7 +160,7 @@ impl ScriptedCluster {
     pub fn obey(&mut self, command: &Command<'_>) -> Vec<String> {
         match command.verb {
             "get" => self.get(command),
-            "put" | "delete" => self.put(command),
+            "put" | "delete" | "apply" => self.put(command),
             "list" => self.list(command),
             "cut" => self.set_links(command, Some(Outage::Refuses)),
             "lose" => self.set_links(command, Some(Outage::Swallows)),
@@ -207,6 +221,7 @@ impl ScriptedCluster {
             _ => Version::value(command.text("value").to_owned(), 0),
         };
         let request = PutRequest {
+            terms: self.terms(command),
             ttl: Ttl::of(command.number("ttl_ms")).expect("in bounds"),
             options: WriteOptions {
                 w: command.number("w"),
@@ -223,6 +238,39 @@ impl ScriptedCluster {
             timeout_ms,
         };
         self.step(self.index(command.text("via")), event);
+    }
+
+    /// A save is an `apply` whose `value` is its `to`. All writes with one `token` are attempts of the same write.
+    fn terms(&self, command: &Command<'_>) -> WriteTerms {
+        let token = |nonce| {
+            let partition = self.placement.partition_of(&key(command));
+            let primaries = self
+                .placement
+                .primaries(partition, self.buckets[&bucket()].replicas());
+            let process =
+                |rank: usize| self.cluster.nodes[self.cluster.index(&primaries[rank])].process;
+            let token = WriteToken {
+                at_ms: self.cluster.nodes[0].now(0).wall_ms,
+                nonce,
+                deciders: [0, 1, 2].map(process),
+            };
+            TokenUse::new(token, false)
+        };
+        WriteTerms {
+            kind: match command.verb {
+                "apply" => WriteKind::Operation,
+                _ => WriteKind::Version,
+            },
+            condition: command.get("if").map(|condition| match condition {
+                "absent" => WriteCondition::IfAbsent,
+                "context" => WriteCondition::IfContext,
+                other => panic!("no condition {other}"),
+            }),
+            request_id: command.get("id").unwrap_or("").to_owned().into(),
+            base: command.get("from").unwrap_or("").to_owned().into(),
+            token: command.number("token").map(token),
+            ..WriteTerms::default()
+        }
     }
 
     fn list(&mut self, command: &Command<'_>) {
@@ -402,8 +450,17 @@ impl ScriptedCluster {
     fn answer_all(&mut self) {
         while let Some(call) = self.asked.pop_front() {
             let answer = answer(&self.guest, &call.question);
-            let request_id = call.request_id;
-            self.step(call.node, Event::Answered { request_id, answer });
+            let PluginCall {
+                request_id, number, ..
+            } = call;
+            self.step(
+                call.node,
+                Event::Answered {
+                    request_id,
+                    number,
+                    answer,
+                },
+            );
         }
     }
 }
@@ -514,8 +571,14 @@ fn answer(mood: &str, question: &Question) -> Answer {
         },
         (
             _,
-            Ask::Apply { .. }
-            | Ask::View(_)
+            Ask::Apply {
+                siblings,
+                operations,
+            },
+        ) => count(siblings, operations),
+        (
+            _,
+            Ask::View(_)
             | Ask::Query { .. }
             | Ask::Parse(_)
             | Ask::Fit(_)
@@ -533,5 +596,45 @@ fn answer(mood: &str, question: &Question) -> Answer {
                 fuel: 1,
             }
         }
+    }
+}
+
+/// A type whose state is a number, to which each operation adds its own.
+fn count(states: &[Version], operations: &[Update]) -> Answer {
+    let number = |text: &Bytes| {
+        String::from_utf8_lossy(text)
+            .parse::<u64>()
+            .expect("a number")
+    };
+    let view = |sum: u64| StateView {
+        value: sum.to_string().into(),
+        content_type: String::new(),
+    };
+    let mut sum = states
+        .iter()
+        .filter_map(Version::bytes)
+        .map(number)
+        .max()
+        .unwrap_or(0);
+    let effects = Vec::from_iter(operations.iter().map(|update| {
+        sum += number(&update.operation);
+        UpdateEffect::Shown {
+            view: view(sum),
+            is_changed: true,
+            earlier: None,
+        }
+    }));
+    Answer::Applied {
+        state: Some(view(sum).value),
+        parts: Vec::new(),
+        view: Some(view(sum)),
+        outcomes: vec![
+            UpdateOutcome::Accepted {
+                needs_latest: false
+            };
+            operations.len()
+        ],
+        effects,
+        fuel: 1,
     }
 }

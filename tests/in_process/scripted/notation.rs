@@ -170,12 +170,14 @@ impl Names {
                 object,
                 replaced,
                 hint_for,
+                offer,
                 ..
             } => {
+                let verb = if offer.is_some() { "offer" } else { "write" };
                 let kept = replaced.iter().map(|merge| self.versions(&merge.inputs));
                 let kept: String = kept.map(|inputs| format!("  replacing {inputs}")).collect();
                 let hint = in_place_of(hint_for);
-                format!("write {} {}{kept}{hint}", name(key), self.object(object))
+                format!("{verb} {} {}{kept}{hint}", name(key), self.object(object))
             }
             Message::OfferReply { refusal, .. } => match refusal {
                 None => "accepted".to_owned(),
@@ -263,7 +265,15 @@ impl Names {
                 let merged = reply.merged.iter().map(version);
                 let merged: String = merged.map(|value| format!(" stored={value}")).collect();
                 let how = resolved(&reply.resolved);
-                format!("answer ok context={context} after={after}{siblings}{merged}{how}")
+                let view: String = reply
+                    .view
+                    .iter()
+                    .map(|view| format!(" view={}", version(view)))
+                    .collect();
+                let again = if reply.is_replayed { "  as before" } else { "" };
+                format!(
+                    "answer ok context={context} after={after}{siblings}{merged}{view}{how}{again}"
+                )
             }
             Err(error) => format!("answer error: {}", without_digests(&error.to_string())),
         }
@@ -314,7 +324,7 @@ fn name(key: &Key) -> String {
 fn version(version: &Version) -> String {
     let value = version
         .bytes()
-        .map(|bytes| bytes.escape_ascii().to_string());
+        .map(|bytes| bytes.escape_ascii().to_string().replace("\\\"", "\""));
     let value = value.unwrap_or_else(|| "deleted".to_owned());
     match version.expires_at_ms {
         Some(at) => format!("{value}(until {at})"),

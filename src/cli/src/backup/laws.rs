@@ -68,7 +68,7 @@ fn terms(properties: &Properties) -> Option<Terms> {
         value_bytes_max: properties.value_bytes_max,
         // The grade in the backup is that of an earlier check.
         grade_at_upload: None,
-        is_typed: properties.data_type.is_some(),
+        is_typed: properties.is_typed(),
     })
 }
 

@@ -15,7 +15,7 @@ use rejoin_core::names::{Digest, Key};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::siblings::Siblings;
-use rejoin_core::reconcile::verdict::{Verdict, believe};
+use rejoin_core::reconcile::verdict::{Verdict, check_resolution};
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::record::fingerprint;
 use rejoin_sandbox::library::{Library, Origin};
@@ -133,7 +133,7 @@ fn repeat(
             Err(failure).with_context(|| format!("merging {key} again"))
         }
         answer => Ok(Some(
-            match believe(answer, &question.binding, &siblings, VALUE_BYTES_MAX) {
+            match check_resolution(answer, &question.binding, &siblings, VALUE_BYTES_MAX) {
                 Verdict::One { version, .. } => fingerprint(&version) == made.result,
                 Verdict::Siblings { .. } => false,
             },

@@ -11,7 +11,9 @@ use crate::plugin::stored_keys::{StoredKey, StoredKeys};
 use crate::readable::count;
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, Properties, Scaling, ValidatorMode, ValidatorSight};
+use rejoin_core::bucket::{
+    Binding, BucketKind, Properties, Scaling, ValidatorLevel, ValidatorMode,
+};
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::shown::ShownValues;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
@@ -211,8 +213,8 @@ impl RuleTrial<'_> {
         let Some((old, new)) = validators.filter(|_| !stored.shown.is_empty()) else {
             return Ok(());
         };
-        let is_shown_states = new.bucket.data_type.is_some()
-            && new.admitted.description.sight == ValidatorSight::Bytes;
+        let is_shown_states =
+            new.bucket.is_typed() && new.admitted.description.sight == ValidatorLevel::Bytes;
         let (mut refusal, mut is_unjudged) = (None, false);
         for value in if is_shown_states {
             &stored.live
@@ -251,7 +253,7 @@ impl RuleTrial<'_> {
             |old: String, new: String| (old != new).then(|| excerpts(&old, &new).join(" -> "));
         let siblings = |versions: &[Version]| {
             let mut siblings = Siblings::new(canonical(versions.to_vec()))?;
-            siblings.are_variants = bucket.edits.is_some();
+            siblings.are_variants = bucket.merges_edits();
             Some(siblings)
         };
         let compare = |inputs: &Siblings| {
@@ -265,7 +267,7 @@ impl RuleTrial<'_> {
         let retained = stored
             .retained
             .iter()
-            .filter(|_| bucket.edits.is_none() && old.is_some());
+            .filter(|_| !bucket.merges_edits() && old.is_some());
         for (inputs, merged_by) in retained {
             let is_own = *merged_by == new.binding.digest.to_string()
                 && old
@@ -277,10 +279,10 @@ impl RuleTrial<'_> {
         }
         let mut found = match siblings(&stored.live) {
             Some(live) => compare(&live)?,
-            None if bucket.data_type.is_none() || stored.live.is_empty() => return Ok(()),
+            None if !bucket.is_typed() || stored.live.is_empty() => return Ok(()),
             None => None,
         };
-        if let Some(old) = old.as_ref().filter(|_| bucket.data_type.is_some()) {
+        if let Some(old) = old.as_ref().filter(|_| bucket.is_typed()) {
             for state in stored.live.iter().filter_map(Version::bytes) {
                 let view = |rule: &BoundRule| {
                     rule.ask(library, key, Ask::View(state.clone()))
@@ -328,8 +330,8 @@ impl BoundRule {
         binding.digest = admitted.digest;
         binding.scaling = Scaling::FuelAndMemory;
         binding.limits.wall_ms = GUEST_WALL_MS_MAX;
-        if role == RESOLVER && bucket.edits.is_some() {
-            bucket.edits = Some(layout_of(&admitted, true).unwrap_or_default().into());
+        if role == RESOLVER && bucket.merges_edits() {
+            bucket.kind = BucketKind::Edits(layout_of(&admitted, true).unwrap_or_default().into());
         }
         Ok(Self {
             admitted,
@@ -387,7 +389,7 @@ impl BoundRule {
             let write = ReviewedWrite {
                 caller: Some(caller.as_str().into()),
                 previous: previous.cloned(),
-                is_document: self.bucket.data_type.is_some() && !value.bytes().is_some_and(is_json),
+                is_document: self.bucket.is_typed() && !value.bytes().is_some_and(is_json),
                 ..ReviewedWrite::new(WriteAction::Put, value.clone())
             };
             let Some(reason) = judge(Ask::Review(Box::new(write)))? else {

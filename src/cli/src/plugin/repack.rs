@@ -164,7 +164,7 @@ impl<'a> Repacker<'a> {
         let mut comparison = Comparison::new(
             library,
             &script.bucket,
-            script.properties.data_type.is_some(),
+            script.properties.is_typed(),
             [old, new],
         )?;
         comparison.add_grades(script.plugin.law_check.as_ref(), &laws);

@@ -5,8 +5,8 @@
 //!
 //! Invariant: a bucket without these properties keeps the bytes of its row.
 
-use super::data_type::DataType;
 use super::feed::FeedLimits;
+use super::kind::{BucketKind, DataType};
 use super::zones::Zoning;
 use super::{Properties, PropertiesError};
 use crate::causality::lifetime::with_shared_expiry;
@@ -30,13 +30,6 @@ const KEEP_EXPIRY: u8 = 64;
 const EDITS: u8 = 128;
 
 impl Properties {
-    /// Whether the bucket has a type with exact operations.
-    pub fn is_exact(&self) -> bool {
-        self.data_type
-            .as_ref()
-            .is_some_and(|data_type| data_type.is_exact)
-    }
-
     /// An object with the expiries that hold in this bucket. Readers and writers judge it, but must not store it.
     pub fn with_expiry<'a>(&self, object: &'a Object) -> Cow<'a, Object> {
         if self.has_one_state() {
@@ -44,11 +37,6 @@ impl Properties {
         } else {
             Cow::Borrowed(object)
         }
-    }
-
-    /// Whether the versions of a key are parts of one state, which each write reads and stores again.
-    pub fn has_one_state(&self) -> bool {
-        self.data_type.is_some() || self.edits.is_some()
     }
 
     /// The name under which the bucket's keys are placed, stored and sent.
@@ -67,7 +55,7 @@ impl Properties {
 
     pub fn encode_fixed(&self, writer: &mut Writer) {
         writer.byte(self.fixed_flags());
-        if let Some(data_type) = &self.data_type {
+        if let Some(data_type) = self.data_type() {
             writer.bytes(data_type.name.as_bytes());
         }
         if let Some(separator) = &self.collection_separator {
@@ -79,7 +67,7 @@ impl Properties {
         if let Some(feed) = self.feed {
             feed.encode(writer);
         }
-        if let Some(layout) = &self.edits {
+        if let Some(layout) = self.layout() {
             writer.bytes(layout.to_string().as_bytes());
         }
     }
@@ -88,7 +76,7 @@ impl Properties {
     pub fn decode_fixed(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let flags = reader.byte()?;
         if flags & TYPED != 0 {
-            self.data_type = Some(DataType {
+            self.kind = BucketKind::Typed(DataType {
                 name: reader.text("a bucket's type", PLUGIN_NAME_BYTES_MAX)?,
                 is_exact: flags & EXACT != 0,
             });
@@ -105,7 +93,8 @@ impl Properties {
         }
         if flags & EDITS != 0 {
             let layout = Layout::parse(&reader.bytes("a layout", LAYOUT_BYTES_MAX)?);
-            self.edits = Some(layout.map_err(|_| DecodeError::Unknown("layout"))?.into());
+            self.kind =
+                BucketKind::Edits(layout.map_err(|_| DecodeError::Unknown("layout"))?.into());
         }
         self.has_caller_ids = flags & CALLER_IDS != 0;
         self.keeps_expiry = flags & KEEP_EXPIRY != 0;
@@ -116,28 +105,29 @@ impl Properties {
     }
 
     pub(super) fn check_type(&self) -> Result<(), PropertiesError> {
-        match &self.data_type {
-            Some(_) if self.edits.is_some() => Err(PropertiesError::NotWithEdits("a `type`")),
-            None if self.edits.is_some() && self.ancestors > 0 => {
+        match &self.kind {
+            BucketKind::Edits(_) if self.ancestors > 0 => {
                 Err(PropertiesError::NotWithEdits("`ancestors`"))
             }
-            Some(data_type) if self.policy.resolver().is_none() => {
+            BucketKind::Typed(data_type) if self.policy.resolver().is_none() => {
                 Err(PropertiesError::TypeWithoutPlugin(data_type.name.clone()))
             }
-            None if self.keeps_expiry => Err(PropertiesError::KeepExpiryWithoutType),
+            _ if self.keeps_expiry && !self.is_typed() => {
+                Err(PropertiesError::KeepExpiryWithoutType)
+            }
             _ => Ok(()),
         }
     }
 
     fn fixed_flags(&self) -> u8 {
         let bit = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        bit(self.data_type.is_some(), TYPED)
+        bit(self.is_typed(), TYPED)
             | bit(self.is_exact(), EXACT)
             | bit(self.collection_separator.is_some(), COLLECTIONS)
             | bit(self.zoning != Zoning::default(), ZONED)
             | bit(self.has_caller_ids, CALLER_IDS)
             | bit(self.feed.is_some(), FEED)
             | bit(self.keeps_expiry, KEEP_EXPIRY)
-            | bit(self.edits.is_some(), EDITS)
+            | bit(self.merges_edits(), EDITS)
     }
 }

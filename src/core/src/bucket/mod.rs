@@ -13,33 +13,31 @@ use crate::names::{BucketName, Digest};
 use crate::previous_release::PreviousRelease;
 use guests::Granted;
 pub use guests::{GuestLimitError, GuestLimits, ValidatorMode};
-use rejoin_edits::Layout;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 pub mod activation;
 pub mod allowance;
 pub mod binding;
-mod data_type;
 pub mod feed;
 pub mod fixed;
 mod grants;
 mod guests;
 pub mod history;
+mod kind;
+mod level;
 mod merge_off;
 mod quorums;
 pub mod read_policy;
 pub mod removed;
 mod replication;
-mod sight;
 pub mod transition;
 pub mod zones;
 
 pub use activation::MergeOff;
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
-pub use data_type::DataType;
-pub use sight::ValidatorSight;
+pub use kind::{BucketKind, DataType};
+pub use level::ValidatorLevel;
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
@@ -101,10 +99,7 @@ pub struct Properties {
     pub activation: Box<Activation>,
     /// The transition from earlier N, R or W. The catalog starts it on an edit; the caller does not set it.
     pub transition: Option<Box<Transition>>,
-    /// The data type of its values; none: they are opaque. Fixed when the bucket is created.
-    pub data_type: Option<DataType>,
-    /// If the bucket merges edits, which is fixed when it is created: the layout that its resolver declares.
-    pub edits: Option<Arc<Layout>>,
+    pub kind: BucketKind,
     /// Keys are placed by their part before it; none: by all their bytes. Fixed when the bucket is created.
     pub collection_separator: Option<Separator>,
     /// Each caller has request ids of its own. Fixed when the bucket is created.
@@ -116,7 +111,7 @@ pub struct Properties {
     /// Likewise derived. The state of a built-in type hides nothing from its view that could harm a later operation.
     pub has_built_in_resolver: bool,
     /// Likewise derived, from the validator's row.
-    pub validator_sight: ValidatorSight,
+    pub validator_level: ValidatorLevel,
     /// Likewise derived, from the rows of the nodes.
     pub previous_release: PreviousRelease,
 }
@@ -148,15 +143,14 @@ impl Default for Properties {
             activation: Box::default(),
             transition: None,
             ancestors: 0,
-            data_type: None,
-            edits: None,
+            kind: BucketKind::Values,
             collection_separator: None,
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
             previous_release: PreviousRelease::default(),
             has_built_in_resolver: false,
-            validator_sight: ValidatorSight::Bytes,
+            validator_level: ValidatorLevel::Bytes,
         }
     }
 }
@@ -301,28 +295,26 @@ impl Properties {
 
     /// Whether the validator is shown views instead of states.
     pub fn sees_views(&self) -> bool {
-        self.validator.is_some()
-            && self.data_type.is_some()
-            && self.validator_sight != ValidatorSight::Bytes
+        self.validator.is_some() && self.is_typed() && self.validator_level != ValidatorLevel::Bytes
     }
 
     /// Whether the validator has the level `stored`.
     pub fn sees_writes(&self) -> bool {
-        self.validator.is_some() && self.validator_sight.sees_writes()
+        self.validator.is_some() && self.validator_level.sees_writes()
     }
 
     /// Whether it judges what a write leaves, with its expiry. Differs from `sees_writes` only beside the previous release.
     pub fn sees_outcomes(&self) -> bool {
         self.sees_writes()
             && !(self.previous_release.keeps_validator_levels()
-                && self.validator_sight == ValidatorSight::Writes)
+                && self.validator_level == ValidatorLevel::Writes)
     }
 
     /// Whether a write is checked for what the validator cannot see. Differs from `sees_writes` only beside the previous release.
     pub fn checks_unseen(&self) -> bool {
         self.sees_writes()
             && (!self.previous_release.keeps_validator_levels()
-                || self.validator_sight == ValidatorSight::Stored)
+                || self.validator_level == ValidatorLevel::Stored)
     }
 
     /// Whether a write is refused unless it leaves just the value that was judged.
@@ -338,7 +330,7 @@ impl Properties {
     /// The resolver that brings values into the current format for the validator. A type does that for its views, and a resolver
     /// that is paused costs this check instead of the bucket's writes.
     pub fn upgrader(&self) -> Option<&Binding> {
-        let is_needed = self.checks_unseen() && self.data_type.is_none() && self.paused().is_none();
+        let is_needed = self.checks_unseen() && !self.is_typed() && self.paused().is_none();
         self.policy.resolver().filter(|_| is_needed)
     }
 
@@ -353,7 +345,7 @@ impl Properties {
 
     /// Whether its type is one whose clients put their updates.
     pub fn has_documents(&self) -> bool {
-        self.data_type.is_some() && self.parses_puts
+        self.is_typed() && self.parses_puts
     }
 
     /// Whether a write fails unless R primaries tell the key's previous value: the one exception to invariant 2 that a bucket can choose.
@@ -493,15 +485,14 @@ impl Properties {
             },
             transition: None,
             ancestors: 0,
-            data_type: None,
-            edits: None,
+            kind: BucketKind::Values,
             collection_separator: None,
             has_caller_ids: false,
             feed: None,
             parses_puts: false,
             previous_release: PreviousRelease::default(),
             has_built_in_resolver: false,
-            validator_sight: ValidatorSight::Bytes,
+            validator_level: ValidatorLevel::Bytes,
         };
         if tag & TAG_GRANTS != 0 {
             properties.grant(Granted::decode(reader)?);

@@ -26,10 +26,8 @@ impl ReadPolicy {
             generation,
             // `paused` reads it.
             activation: _,
-            // It follows from the resolver.
-            edits: _,
-            // Fixed for a generation.
-            data_type: _,
+            // Fixed for a generation, apart from a layout, which follows from the resolver.
+            kind: _,
             collection_separator: _,
             has_caller_ids: _,
             // They decide which replicas are asked, or what a write stores.
@@ -46,7 +44,7 @@ impl ReadPolicy {
             merge_off: _,
             validator: _,
             validator_mode: _,
-            validator_sight: _,
+            validator_level: _,
             value_bytes_warn: _,
             ttl_ms: _,
             keeps_expiry: _,

@@ -59,6 +59,15 @@ pub struct Dot {
 }
 
 impl Dot {
+    /// Stands for the dot of a write that has none yet, or is only tried. No node counts so many epochs.
+    pub const UNASSIGNED: Self = Self {
+        actor: Actor {
+            incarnation: Incarnation(u64::MAX),
+            epoch: u64::MAX,
+        },
+        counter: 1,
+    };
+
     pub fn encode(self, writer: &mut Writer) {
         self.actor.encode(writer);
         writer.number(self.counter);

@@ -68,19 +68,6 @@ impl WriteCondition {
         Ok(context)
     }
 
-    /// The same in a bucket that has a type, where a context can say that the key had already changed when it was made.
-    pub fn check_typed(
-        self,
-        seen: &Context,
-        object: &Object,
-        wall_ms: u64,
-    ) -> Result<Context, ConditionFailure> {
-        if self == Self::IfContext && seen.omits_own_write {
-            return Err(self.failure(object.live(wall_ms).count(), &[]));
-        }
-        self.check(seen, object, wall_ms)
-    }
-
     pub(super) fn failure(self, live: usize, blocking: &[Dot]) -> ConditionFailure {
         let shown = blocking.iter().take(CONDITION_DOTS_MAX);
         let dots = shown.map(Dot::to_string).collect::<Vec<_>>().join(",");

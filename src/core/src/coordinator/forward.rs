@@ -137,7 +137,7 @@ impl Forward {
             Ok(reply) => ForwardStep::Answer(Box::new(reply)),
             // A primary that is only slow still orders the key's other writes. A second coordinator could let two of them win.
             Err(error)
-                if self.request.is_ordered()
+                if self.request.asks_for_order()
                     && (matches!(error, PutError::Overloaded { .. })
                         || error == PutError::too_late()) =>
             {

@@ -404,7 +404,7 @@ impl GetCoordinator {
         GetStep::Answer(Box::new(GetReply {
             // A fallback's state may have nothing but the operations that it has taken itself.
             is_unconfirmed: !self.is_confirmed
-                && (versions.is_empty() || self.properties.data_type.is_some()),
+                && (versions.is_empty() || self.properties.is_typed()),
             versions,
             resolved,
             context,

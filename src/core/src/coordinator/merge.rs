@@ -18,7 +18,7 @@ use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question};
 use crate::reconcile::siblings::Siblings;
-use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
+use crate::reconcile::verdict::{Verdict, check_resolution, last_write_wins};
 use crate::replica::record::{Provenance, fingerprint};
 use crate::replica::store::{MergeInputs, PendingWrite};
 use std::sync::Arc;
@@ -173,7 +173,7 @@ impl Merge {
         binding: &Binding,
         value_bytes_max: usize,
     ) -> Result<(PendingWrite, u64), String> {
-        match believe(answer, binding, &self.shown(), value_bytes_max) {
+        match check_resolution(answer, binding, &self.shown(), value_bytes_max) {
             Verdict::One { version, fuel } => {
                 Ok((self.into_store(version, Some(binding.digest), fuel), fuel))
             }

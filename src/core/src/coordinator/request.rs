@@ -90,17 +90,17 @@ pub struct WriteTerms {
     pub defaults: Bytes,
     /// Nobody will see the view of this operation.
     pub omits_view: bool,
-    /// Who writes. Set only for a bucket whose validator sees whole writes.
+    /// The authenticated writer, for the validator. Set only if that has the level `stored`, and then the write is ordered.
     pub caller: Option<Arc<str>>,
-    /// Of that caller.
+    /// Whether `caller` is an admin, whose writes the validator's checks of side effects leave alone.
     pub is_admin: bool,
     /// An admin's delete that skips the validator.
     pub is_forced: bool,
     /// The authenticated writer in any bucket. Unlike `caller`, it does not make the write an ordered one.
     pub sender: Option<Arc<str>>,
-    /// With one, a peer stores the write before its coordinator does.
+    /// A write with a token is stored by a peer before its coordinator stores it, so that only one of its attempts is.
     pub token: Option<TokenUse>,
-    /// The coordinator copies it from the bucket.
+    /// Whether a node of the previous release may have to recognise this write's receipt. The coordinator copies it from the bucket.
     pub previous_release: PreviousRelease,
 }
 
@@ -127,8 +127,8 @@ impl PutRequest {
         }
     }
 
-    /// Whether the key's first reachable primary must coordinate it, in turn with the key's other ordered writes.
-    pub fn is_ordered(&self) -> bool {
+    /// Whether it is ordered in any bucket. `put::needs::is_ordered` also knows the buckets in which every write is.
+    pub fn asks_for_order(&self) -> bool {
         let terms = &self.terms;
         terms.kind == WriteKind::Operation
             || terms.condition.is_some()

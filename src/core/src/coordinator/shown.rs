@@ -13,7 +13,7 @@ use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::names::Millis;
 use crate::reconcile::answer::Answer;
-use crate::reconcile::field_verdict::{believe_in, undecided};
+use crate::reconcile::field_verdict::{check_field_resolution, undecided};
 use crate::reconcile::question::{canonical, canonical_siblings};
 use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, last_write_wins};
@@ -39,7 +39,7 @@ impl<'a> PolicyStep<'a> {
     pub fn new(object: &Object, properties: &'a Properties, wall_ms: u64) -> Self {
         let show = |versions, resolved| Self::Show(ShownValues { versions, resolved });
         let object = &*properties.with_expiry(object);
-        if let Some(layout) = &properties.edits {
+        if let Some(layout) = properties.layout() {
             return match document::variants(object, layout, wall_ms) {
                 Ok(variants) if variants.len() < 2 => show(variants, Resolved::Single),
                 Ok(variants) => Self::among(canonical(variants), properties, wall_ms),
@@ -78,7 +78,7 @@ impl<'a> PolicyStep<'a> {
             }
             Policy::Resolver(binding) => match Siblings::try_from(siblings) {
                 Ok(mut siblings) => {
-                    siblings.are_variants = properties.edits.is_some();
+                    siblings.are_variants = properties.merges_edits();
                     Self::Resolve(binding, siblings)
                 }
                 Err(only) => {
@@ -93,7 +93,7 @@ impl<'a> PolicyStep<'a> {
 
 /// The values among which the bucket's policy chooses, in canonical order. Damaged stamps give none.
 pub fn policy_inputs(object: &Object, properties: &Properties, wall_ms: u64) -> Vec<Version> {
-    match &properties.edits {
+    match properties.layout() {
         Some(layout) => canonical(
             document::variants(&properties.with_expiry(object), layout, wall_ms)
                 .unwrap_or_default(),
@@ -105,7 +105,7 @@ pub fn policy_inputs(object: &Object, properties: &Properties, wall_ms: u64) -> 
 /// The live values as their writers left them, in canonical order.
 pub fn unmerged(object: &Object, properties: &Properties, wall_ms: u64) -> Vec<Version> {
     let object = &*properties.with_expiry(object);
-    let Some(layout) = &properties.edits else {
+    let Some(layout) = properties.layout() else {
         return canonical_siblings(object, wall_ms);
     };
     let documents = document::inputs(object, wall_ms)
@@ -127,8 +127,8 @@ impl ShownValues {
         siblings: &[Version],
         properties: &Properties,
     ) -> Self {
-        let verdict = believe_in(
-            properties.edits.as_deref(),
+        let verdict = check_field_resolution(
+            properties.layout(),
             answer.clone(),
             binding,
             siblings,
@@ -144,8 +144,7 @@ impl ShownValues {
             },
             Verdict::Siblings { reason } => Self {
                 versions: properties
-                    .edits
-                    .as_ref()
+                    .layout()
                     .and_then(|layout| undecided(&answer, siblings, layout))
                     .unwrap_or_else(|| siblings.to_vec()),
                 resolved: Resolved::Siblings { reason },

@@ -7,7 +7,7 @@ use super::message::{Message, ReplicaFailure};
 use super::replica;
 use crate::bucket::Ack;
 use crate::causality::object::Object;
-use crate::coordinator::put::offer::{Offer, OfferRefusal, RefusalCause};
+use crate::coordinator::put::tokens::offer::{Offer, OfferRefusal, RefusalCause};
 use crate::names::{Key, NodeId, RequestId};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::store::WriteError;

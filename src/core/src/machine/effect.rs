@@ -8,7 +8,7 @@ use crate::coordinator::request::{GetError, GetReply, PutError, PutReply};
 use crate::coordinator::restore::RestoreError;
 use crate::coordinator::scan::ScannedPage;
 use crate::coordinator::unmerge::{UnmergeError, Unmerged};
-use crate::names::{ClientId, NodeId, RequestId};
+use crate::names::{ClientId, NodeId, QuestionNumber, RequestId};
 use crate::reconcile::question::{Question, Sender};
 use crate::repair::backfill::Reported;
 use crate::repair::schedule::ShardShare;
@@ -30,6 +30,7 @@ pub enum Effect {
     /// Ask a guest, for this long at most; hand the answer back as `Event::Answered`.
     Ask {
         request_id: RequestId,
+        number: QuestionNumber,
         question: Question,
         sender: Option<Sender>,
         timeout_ms: u64,

@@ -7,7 +7,7 @@ use crate::coordinator::feed::FeedRequest;
 use crate::coordinator::request::{GetRequest, PutRequest, ReadOptions};
 use crate::coordinator::scan::ScanRequest;
 use crate::coordinator::unmerge::UnmergeRequest;
-use crate::names::{BucketName, ClientId, Digest, Millis, NodeId, RequestId};
+use crate::names::{BucketName, ClientId, Digest, Millis, NodeId, QuestionNumber, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::repair::admission::ClientWork;
 use crate::repair::settings::RepairSettings;
@@ -72,6 +72,7 @@ pub enum Event {
     /// A guest answered, or failed to.
     Answered {
         request_id: RequestId,
+        number: QuestionNumber,
         answer: Answer,
     },
     /// Reads of the disk have ended.

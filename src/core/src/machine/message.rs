@@ -8,7 +8,7 @@
 use crate::bucket::Ack;
 use crate::causality::object::{ClockHash, Object};
 use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
-use crate::coordinator::put::offer::{Offer, OfferRefusal};
+use crate::coordinator::put::tokens::offer::{Offer, OfferRefusal};
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};

@@ -12,6 +12,7 @@ use crate::coordinator::scope::ReplicaScope;
 use crate::limits::feeds::{
     WATCH_CHECKS_MAX, WATCH_LATE_KEYS_MAX, WATCH_RECHECK_MS, WATCH_RECHECKS_MAX, WATCHED_MS,
 };
+use crate::machine::context::peer_state::PeerState;
 use crate::names::{BucketName, Key, Millis, NodeId, RequestId};
 use crate::replica::change::KeyChange;
 use std::collections::BTreeMap;
@@ -205,7 +206,9 @@ impl WatchCheck {
         self.read_quorum = scope.read_quorum(properties, None, None).answers.into();
         self.awaited = scope
             .primaries()
-            .filter(|owner| !self.holders.contains(owner) && !cx.peers.is_down(owner))
+            .filter(|owner| {
+                !self.holders.contains(owner) && cx.peers.state(owner) != PeerState::Down
+            })
             .cloned()
             .collect();
         self.scope = Some(scope);

@@ -128,10 +128,11 @@ impl Snapshot {
     /// limits grow.
     pub fn apply_plugin_facts(&self, bucket: &mut Properties) {
         bucket.parses_puts = self.catalog.parses_puts(bucket);
-        bucket.validator_sight = self.catalog.validator_sight(bucket);
+        bucket.validator_level = self.catalog.validator_level(bucket);
+        let needs_ancestor = bucket.ancestors > 0 && !bucket.is_typed();
         if let Policy::Resolver(resolver) = &mut bucket.policy {
             bucket.has_built_in_resolver = self.catalog.is_shipped(resolver.digest);
-            resolver.needs_ancestor = bucket.ancestors > 0 && bucket.data_type.is_none();
+            resolver.needs_ancestor = needs_ancestor;
             self.scale(resolver);
         }
         if let Some(validator) = &mut bucket.validator {

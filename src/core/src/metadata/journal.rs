@@ -258,7 +258,7 @@ mod tests {
         const KEEPING: &str = "0602010362016201026e31386603020205008080400207070707070707070707070707070707070707070707070707070707070707070080e1eb17000000644103736574";
         let mut bucket = Properties {
             policy: Policy::Resolver(Binding::new(Digest([7; 32]))),
-            data_type: Some(DataType {
+            kind: crate::bucket::BucketKind::Typed(DataType {
                 name: "set".to_owned(),
                 is_exact: false,
             }),

@@ -11,7 +11,7 @@ use super::first_disks::FirstDisks;
 use super::grade::Graded;
 use super::overruled::Overruled;
 use crate::bucket::Properties;
-use crate::bucket::ValidatorSight;
+use crate::bucket::ValidatorLevel;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::operations::UNKNOWN_ROW_BYTES_MAX;
 use crate::limits::{
@@ -104,7 +104,7 @@ pub struct PluginFacts {
     /// It exports `editor`, so its grade holds only for values that its `parse` accepts.
     pub is_editor: bool,
     /// What it sees as a validator. A stored row may say `Bytes` for a plugin that sees more; binding it corrects that.
-    pub sight: ValidatorSight,
+    pub sight: ValidatorLevel,
 }
 
 /// A plugin that was removed. What was known of it stays for a while: merges that it made can still be undone under its
@@ -580,26 +580,26 @@ impl PluginFacts {
         [plain, editor, sighted, outcomes, stored]: [u8; 5],
     ) {
         let kind = match self.sight {
-            ValidatorSight::Bytes => {
+            ValidatorLevel::Bytes => {
                 return writer.byte(if self.is_editor { editor } else { plain });
             }
-            ValidatorSight::Views | ValidatorSight::Writes => sighted,
-            ValidatorSight::Outcomes => outcomes,
-            ValidatorSight::Stored => stored,
+            ValidatorLevel::Views | ValidatorLevel::Writes => sighted,
+            ValidatorLevel::Outcomes => outcomes,
+            ValidatorLevel::Stored => stored,
         };
         writer.raw(&[kind, self.sight as u8, u8::from(self.is_editor)]);
     }
 
     /// The rest of what `encode_kind` wrote. Returns `sight` and `is_editor`.
-    fn decode_needs(kind: u8, reader: &mut Reader) -> Result<(ValidatorSight, bool), DecodeError> {
+    fn decode_needs(kind: u8, reader: &mut Reader) -> Result<(ValidatorLevel, bool), DecodeError> {
         if !matches!(kind, b'V' | b'W' | b'X' | b'Y' | b'S' | b'T') {
-            return Ok((ValidatorSight::Bytes, matches!(kind, b'e' | b'z')));
+            return Ok((ValidatorLevel::Bytes, matches!(kind, b'e' | b'z')));
         }
         match (kind, reader.byte()?, reader.byte()?) {
-            (b'V' | b'W', 1, editor @ (0 | 1)) => Ok((ValidatorSight::Views, editor == 1)),
-            (b'V' | b'W', 2, editor @ (0 | 1)) => Ok((ValidatorSight::Writes, editor == 1)),
-            (b'X' | b'Y', 3, editor @ (0 | 1)) => Ok((ValidatorSight::Outcomes, editor == 1)),
-            (b'S' | b'T', 4, editor @ (0 | 1)) => Ok((ValidatorSight::Stored, editor == 1)),
+            (b'V' | b'W', 1, editor @ (0 | 1)) => Ok((ValidatorLevel::Views, editor == 1)),
+            (b'V' | b'W', 2, editor @ (0 | 1)) => Ok((ValidatorLevel::Writes, editor == 1)),
+            (b'X' | b'Y', 3, editor @ (0 | 1)) => Ok((ValidatorLevel::Outcomes, editor == 1)),
+            (b'S' | b'T', 4, editor @ (0 | 1)) => Ok((ValidatorLevel::Stored, editor == 1)),
             _ => Err(DecodeError::Malformed("what a validator sees")),
         }
     }
@@ -625,7 +625,7 @@ impl PluginFacts {
 
     fn decode(
         reader: &mut Reader,
-        (sight, is_editor): (ValidatorSight, bool),
+        (sight, is_editor): (ValidatorLevel, bool),
     ) -> Result<Self, DecodeError> {
         let name = reader.text("a plugin's name", TEXT_BYTES_MAX)?;
         let version = reader.text("a plugin's version", TEXT_BYTES_MAX)?;
@@ -742,9 +742,9 @@ mod tests {
     #[test]
     fn stored_form_of_a_validator_that_sees_writes_stays_as_it_is() {
         for (sight, golden) in [
-            (ValidatorSight::Writes, b"V\x02\0\x01v\x011\x07\x03\0"),
-            (ValidatorSight::Stored, b"S\x04\0\x01v\x011\x07\x03\0"),
-            (ValidatorSight::Outcomes, b"X\x03\0\x01v\x011\x07\x03\0"),
+            (ValidatorLevel::Writes, b"V\x02\0\x01v\x011\x07\x03\0"),
+            (ValidatorLevel::Stored, b"S\x04\0\x01v\x011\x07\x03\0"),
+            (ValidatorLevel::Outcomes, b"X\x03\0\x01v\x011\x07\x03\0"),
         ] {
             let fact = Fact::Plugin(PluginFacts {
                 name: "v".to_owned(),

@@ -3,7 +3,7 @@
 //! Invariant: it decides the conflicting fields and nothing else, so it cannot delete the document either.
 
 use super::answer::{Answer, Resolution};
-use super::verdict::{Verdict, believe, merged_version};
+use super::verdict::{Verdict, check_resolution, merged_version};
 use crate::bucket::Binding;
 use crate::causality::version::{Content, Version};
 use crate::limits::VALUE_BYTES_MAX;
@@ -11,8 +11,8 @@ use rejoin_edits::{Layout, decide, narrow};
 use rejoin_json::Json;
 use std::collections::BTreeSet;
 
-/// Like `believe`, in a bucket that has a layout if it merges edits.
-pub fn believe_in(
+/// Like `check_resolution`, in a bucket that has a layout if it merges edits.
+pub fn check_field_resolution(
     layout: Option<&Layout>,
     answer: Answer,
     binding: &Binding,
@@ -21,18 +21,18 @@ pub fn believe_in(
 ) -> Verdict {
     match layout {
         Some(layout) => believe_fields(answer, binding, siblings, layout),
-        None => believe(answer, binding, siblings, value_bytes_max),
+        None => check_resolution(answer, binding, siblings, value_bytes_max),
     }
 }
 
-/// Like `believe`, for the variants of one document.
+/// Like `check_resolution`, for the variants of one document.
 pub fn believe_fields(
     answer: Answer,
     binding: &Binding,
     variants: &[Version],
     layout: &Layout,
 ) -> Verdict {
-    let (answer, fuel) = match believe(answer, binding, variants, VALUE_BYTES_MAX) {
+    let (answer, fuel) = match check_resolution(answer, binding, variants, VALUE_BYTES_MAX) {
         Verdict::One { version, fuel } => (version, fuel),
         siblings => return siblings,
     };

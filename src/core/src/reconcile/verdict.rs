@@ -42,7 +42,7 @@ pub fn last_write_wins(siblings: &[Version], wall_ms: u64) -> Option<Version> {
 /// Turns a resolver's answer over `siblings` into a verdict.
 ///
 /// `value_bytes_max` is the bucket's limit of a value.
-pub fn believe(
+pub fn check_resolution(
     answer: Answer,
     binding: &Binding,
     siblings: &[Version],
@@ -219,7 +219,7 @@ mod tests {
                 resolution,
                 fuel: 1,
             };
-            match believe(answer, &binding, &siblings, 4) {
+            match check_resolution(answer, &binding, &siblings, 4) {
                 Verdict::Siblings { reason } => reason,
                 Verdict::One { .. } => panic!("the answer was accepted"),
             }
@@ -241,7 +241,7 @@ mod tests {
             };
             let siblings = values.map(|value| Version::value(value, 7));
             matches!(
-                believe(answer, &binding, &siblings, 100),
+                check_resolution(answer, &binding, &siblings, 100),
                 Verdict::One { .. }
             )
         };

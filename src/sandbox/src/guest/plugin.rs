@@ -15,7 +15,7 @@ use crate::engine::GuestEngine;
 use crate::guest::wit_types::UpgradeGiven;
 use crate::script_code::SHARED;
 use crate::upload_error::UploadError;
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_system::opaque::Opaque;
@@ -99,7 +99,7 @@ pub(crate) struct Plugin {
     /// From its description.
     pub(crate) is_delta_whole: bool,
     /// From its description.
-    pub(crate) sight: ValidatorSight,
+    pub(crate) sight: ValidatorLevel,
     /// From its description.
     pub(super) is_upgrading_script: bool,
 }
@@ -184,7 +184,7 @@ impl Plugin {
             limits: DeclaredLimits::default(),
             is_three_way: false,
             is_delta_whole: false,
-            sight: ValidatorSight::Bytes,
+            sight: ValidatorLevel::Bytes,
             is_upgrading_script: false,
         })
     }

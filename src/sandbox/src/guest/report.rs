@@ -10,7 +10,7 @@ use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
 use crate::fit::FitTest;
 use bytes::Bytes;
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
 use rejoin_core::names::Digest;
@@ -102,7 +102,7 @@ pub struct Description {
     /// From the extra `limits`; none if that is missing or malformed.
     pub limits: DeclaredLimits,
     /// As a validator, from the extra `validates`.
-    pub sight: ValidatorSight,
+    pub sight: ValidatorLevel,
     /// From the extra `fields`, for buckets that merge edits. Only those mind if it is malformed.
     pub layout: Option<Result<Layout, LayoutError>>,
     /// What is wrong with `limits` or `validates`. It refuses only a new upload (invariant 10).
@@ -154,11 +154,11 @@ impl From<DescriptionTaken> for Description {
         };
         let limits = extra("limits").map(DeclaredLimits::parse);
         let sight = match extra("validates") {
-            None => Ok(ValidatorSight::Bytes),
-            Some(b"views") => Ok(ValidatorSight::Views),
-            Some(b"writes") => Ok(ValidatorSight::Writes),
-            Some(b"outcomes") => Ok(ValidatorSight::Outcomes),
-            Some(b"stored") => Ok(ValidatorSight::Stored),
+            None => Ok(ValidatorLevel::Bytes),
+            Some(b"views") => Ok(ValidatorLevel::Views),
+            Some(b"writes") => Ok(ValidatorLevel::Writes),
+            Some(b"outcomes") => Ok(ValidatorLevel::Outcomes),
+            Some(b"stored") => Ok(ValidatorLevel::Stored),
             Some(_) => Err("its extra `validates` is neither `stored` nor `views`".to_owned()),
         };
         let script_texts = |name: &'static str| {

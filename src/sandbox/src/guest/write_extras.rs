@@ -3,7 +3,7 @@
 //! Invariant: a validator of the level `views` gets none, so its verdict depends on the value alone.
 
 use bytes::Bytes;
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::review::ReviewedWrite;
 
@@ -16,7 +16,7 @@ const OF_PREVIOUS: [&str; 3] = [
 
 pub(super) fn write_extras(
     write: &ReviewedWrite,
-    sight: ValidatorSight,
+    sight: ValidatorLevel,
 ) -> Vec<(&'static str, Bytes)> {
     if !sight.sees_writes() {
         return Vec::new();

@@ -16,7 +16,7 @@ use super::search::SuspectCase;
 use super::shrinking::{Broken, shrink};
 use super::trial::try_law;
 use crate::laws::bounds::LIVE_CHECK_FUEL;
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::reconcile::question::canonical;
@@ -201,7 +201,7 @@ impl<'a> Check<'a> {
             unchecked: None,
             keeps_growing: false,
             declared_fuel: None,
-            sight: ValidatorSight::Bytes,
+            sight: ValidatorLevel::Bytes,
             script_warnings: Vec::new(),
         };
         Self {

@@ -1,6 +1,6 @@
 //! Puts questions to one plugin and counts what they cost.
 //!
-//! An answer goes through the same `believe` as in a node, so what is compared is what would be stored. Judges nothing.
+//! An answer goes through the same `check_resolution` as in a node, so what is compared is what would be stored. Judges nothing.
 //!
 //! Invariant: a failure that another node might not have ends the check; it is never an outcome.
 
@@ -17,7 +17,7 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
-use rejoin_core::reconcile::verdict::{NULL_RESULT, Verdict, believe};
+use rejoin_core::reconcile::verdict::{NULL_RESULT, Verdict, check_resolution};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Whoever runs plugins.
@@ -295,7 +295,7 @@ impl<'a> Examiner<'a> {
             }
         );
         let value_bytes_max = self.candidate.value_bytes_max;
-        let outcome = match believe(answer, &binding, siblings, value_bytes_max) {
+        let outcome = match check_resolution(answer, &binding, siblings, value_bytes_max) {
             Verdict::One { version, .. } => TrialOutcome::One(Version {
                 merged_by: None,
                 ..version

@@ -11,7 +11,7 @@ use super::operations::report::{OperationReport, TypeGrade};
 use super::outcome::{TrialOutcome, shown, shown_json};
 use super::script_story::{PLAIN_KEY, ScriptStory};
 use crate::guest::call_types::Laws;
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
 use rejoin_core::metadata::grade::{Grade, Graded};
@@ -73,7 +73,7 @@ pub struct LawReport {
     /// From the plugin's extra `limits`.
     pub declared_fuel: Option<u64>,
     /// From its extra `validates`.
-    pub sight: ValidatorSight,
+    pub sight: ValidatorLevel,
     /// What was noticed when it was packed.
     pub script_warnings: Vec<String>,
 }

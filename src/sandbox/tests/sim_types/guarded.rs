@@ -13,7 +13,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::zones::QuorumScope;
-use rejoin_core::bucket::{Ack, Policy, ValidatorSight};
+use rejoin_core::bucket::{Ack, Policy, ValidatorLevel};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, Ttl, WriteKind, WriteOptions, ZoneTerms};
@@ -103,7 +103,7 @@ fn start(setting: &Setting) -> Run {
     // A guard would refuse most of the siblings that a feed has to show.
     if !setting.combination.has(Feature::Feed) {
         bucket.validator = Some(GUARDS.binding.clone());
-        bucket.validator_sight = ValidatorSight::Stored;
+        bucket.validator_level = ValidatorLevel::Stored;
     }
     match setting.store {
         Store::Siblings => (bucket.policy, bucket.merge_on_put) = (Policy::Siblings, false),

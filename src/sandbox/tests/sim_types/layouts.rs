@@ -9,7 +9,7 @@ use crate::script::Step;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::Policy;
+use rejoin_core::bucket::{BucketKind, Policy};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
@@ -155,7 +155,7 @@ impl Session {
         bucket.merge_on_put = false;
         bucket.has_built_in_resolver = false;
         bucket.policy = Policy::Siblings;
-        bucket.edits = Some(Layout::Auto.into());
+        bucket.kind = BucketKind::Edits(Layout::Auto.into());
         let guests = Box::new(|_: &str, question: &_| panic!("nobody answers {question:?}"));
         let key = (seed % 16).to_string();
         let mut session = Self {
@@ -187,7 +187,7 @@ impl Session {
                 let layout = format!(r#"{{"fields": {{"items": {list}}}, "others": "latest"}}"#);
                 let layout = Layout::parse(layout.as_bytes()).expect("a layout");
                 self.run.edit(|bucket| {
-                    bucket.edits = Some(layout.into());
+                    bucket.kind = BucketKind::Edits(layout.into());
                     bucket.activation.epoch += 1;
                 });
                 self.list = list;

@@ -5,7 +5,7 @@ use crate::checker::guarded::SCRIPT;
 use crate::checker::saves::setting::ListRule;
 use rejoin_core::bucket::feed::FeedLimits;
 use rejoin_core::bucket::zones::QuorumScope;
-use rejoin_core::bucket::{Binding, DataType, Policy, Properties};
+use rejoin_core::bucket::{Binding, BucketKind, DataType, Policy, Properties};
 use rejoin_core::collection::Separator;
 use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGIN_BYTES_MAX};
 use rejoin_core::names::Digest;
@@ -93,7 +93,11 @@ impl Compiled {
             policy: Policy::Resolver(self.binding.clone()),
             merge_on_put: true,
             has_built_in_resolver: true,
-            data_type: combination.is_typed().then_some(data_type),
+            kind: if combination.is_typed() {
+                BucketKind::Typed(data_type)
+            } else {
+                BucketKind::Values
+            },
             ttl_ms: combination.bucket_ttl_ms(),
             feed: combination.has(Feature::Feed).then_some(FeedLimits {
                 age_ms: 10_000,

@@ -113,11 +113,7 @@ impl Run {
         let mut service = Service::new(seed, layout, plugins);
         service.uses_tokens = seed % 3 == 1 && bucket.w > 1;
         let mut run = Self {
-            consumer: Consumer::new(
-                &service.placement(),
-                &stored_key,
-                bucket.data_type.is_some(),
-            ),
+            consumer: Consumer::new(&service.placement(), &stored_key, bucket.is_typed()),
             service,
             stored_key,
             clients: Clients {
@@ -147,7 +143,7 @@ impl Run {
     /// An operation in a typed bucket, and otherwise a put.
     pub fn update(&self, body: &str) -> PutRequest {
         let mut request = self.request(Version::value(body.to_owned(), 0));
-        if self.bucket.data_type.is_some() {
+        if self.bucket.is_typed() {
             request.terms.kind = WriteKind::Operation;
         }
         request

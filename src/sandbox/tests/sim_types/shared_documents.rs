@@ -10,7 +10,7 @@ use crate::run::Run;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::{Policy, ValidatorSight};
+use rejoin_core::bucket::{BucketKind, Policy, ValidatorLevel};
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{PutRequest, WriteKind};
@@ -89,7 +89,7 @@ fn draw(seed: u64) -> (u64, Vec<Round>) {
     (seed, (0..ROUNDS).map(round).collect())
 }
 
-fn start(seed: u64, level: ValidatorSight) -> Run {
+fn start(seed: u64, level: ValidatorLevel) -> Run {
     let combination = Combination {
         plugin: Plugin::Resolver,
         quorums: Quorums::Sloppy,
@@ -98,9 +98,9 @@ fn start(seed: u64, level: ValidatorSight) -> Run {
     let mut bucket = shipped(Plugin::Resolver).bucket(&combination, 2);
     bucket.has_built_in_resolver = false;
     bucket.policy = Policy::Resolver(SCRIPT.binding.clone());
-    bucket.edits = Some(SCRIPT.layout().into());
+    bucket.kind = BucketKind::Edits(SCRIPT.layout().into());
     bucket.validator = Some(SCRIPT.binding.clone());
-    bucket.validator_sight = level;
+    bucket.validator_level = level;
     bucket.previous_release = PreviousRelease::new([10].into_iter()); // It spares only the older levels.
     let guests = Box::new(|_: &str, question: &Question| SCRIPT.answer(question));
     Run::new(seed, &combination, bucket, "post".to_owned(), guests, false)
@@ -181,7 +181,7 @@ impl Round {
     }
 }
 
-fn play(seed: u64, level: ValidatorSight, rounds: &[Round]) -> Result<usize, (Harm, String)> {
+fn play(seed: u64, level: ValidatorLevel, rounds: &[Round]) -> Result<usize, (Harm, String)> {
     let mut run = start(seed, level);
     let first = json!({"total": 0, "contact": {"phone": 0, "mail": 0}, "tags": [0], "items": [{"id": 0, "qty": 0}], "likes": []});
     let request = save(&run, OWNER, &Value::Null, &first, &Context::default());
@@ -221,13 +221,13 @@ fn play(seed: u64, level: ValidatorSight, rounds: &[Round]) -> Result<usize, (Ha
 #[test]
 fn stranger_cannot_cancel_the_owners_save_in_fresh_seeds() {
     crate::survey::search(SEEDS_DEFAULT, draw, |seed, rounds| {
-        play(*seed, ValidatorSight::Stored, rounds)
+        play(*seed, ValidatorLevel::Stored, rounds)
     });
 }
 
 #[test]
 fn level_outcomes_of_the_previous_release_lets_a_stranger_cancel_it() {
     let mut harms =
-        (0..20).filter_map(|seed| play(seed, ValidatorSight::Outcomes, &draw(seed).1).err());
+        (0..20).filter_map(|seed| play(seed, ValidatorLevel::Outcomes, &draw(seed).1).err());
     assert!(harms.any(|(harm, _)| harm == Harm::Altered));
 }

@@ -6,7 +6,7 @@ use crate::plugins::{Packed, shipped};
 use crate::run::Run;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::{Policy, ValidatorSight};
+use rejoin_core::bucket::{Policy, ValidatorLevel};
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::request::Ttl;
 use rejoin_core::previous_release::PreviousRelease;
@@ -24,7 +24,7 @@ fn draw(seed: u64) -> (u64, Vec<Attempt>) {
     (seed, (0..ATTEMPTS).map(|_| Attempt::draw(rng)).collect())
 }
 
-fn start(seed: u64, level: ValidatorSight, is_typed: bool) -> Run {
+fn start(seed: u64, level: ValidatorLevel, is_typed: bool) -> Run {
     let script: &'static Packed = &STORED;
     let kind = if is_typed {
         Plugin::LwwMap
@@ -40,7 +40,7 @@ fn start(seed: u64, level: ValidatorSight, is_typed: bool) -> Run {
     let plugin = shipped(kind);
     let mut bucket = plugin.bucket(&combination, 2);
     bucket.validator = Some(script.binding.clone());
-    bucket.validator_sight = level;
+    bucket.validator_level = level;
     bucket.previous_release = PreviousRelease::new([10].into_iter()); // It spares only the older levels.
     if !is_typed {
         bucket.policy = Policy::Resolver(script.binding.clone());
@@ -76,7 +76,7 @@ fn read(run: &mut Run) -> (String, bool, Context) {
     )
 }
 
-fn play(seed: u64, level: ValidatorSight, attempts: &[Attempt]) -> Result<usize, (Harm, String)> {
+fn play(seed: u64, level: ValidatorLevel, attempts: &[Attempt]) -> Result<usize, (Harm, String)> {
     let is_typed = seed.is_multiple_of(3);
     let mut run = start(seed, level, is_typed);
     let write_as_owner = |run: &mut Run, like| {
@@ -120,14 +120,14 @@ fn play(seed: u64, level: ValidatorSight, attempts: &[Attempt]) -> Result<usize,
 #[test]
 fn stranger_can_neither_alter_nor_block_a_post_in_fresh_seeds() {
     crate::survey::search(SEEDS_DEFAULT, draw, |seed, attempts| {
-        play(*seed, ValidatorSight::Stored, attempts)
+        play(*seed, ValidatorLevel::Stored, attempts)
     });
 }
 
 #[test]
 fn level_outcomes_of_the_previous_release_breaks_that_law() {
     let harms =
-        (0..60).filter_map(|seed| play(seed, ValidatorSight::Outcomes, &draw(seed).1).err());
+        (0..60).filter_map(|seed| play(seed, ValidatorLevel::Outcomes, &draw(seed).1).err());
     assert_eq!(
         BTreeSet::from_iter(harms.map(|(harm, _)| harm)),
         [Harm::Altered, Harm::Respelled, Harm::Padded, Harm::Blocked].into()

@@ -12,7 +12,7 @@ use crate::plugins::params::compact_if_oversized;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, ValidatorSight};
+use rejoin_core::bucket::{Binding, ValidatorLevel};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
@@ -119,8 +119,8 @@ async fn judge(
     let versions = found.siblings.into_iter().map(|(_, version)| version);
     let mut versions: Vec<Version> = versions.filter(|version| !version.is_tombstone()).collect();
     let admitted = host.plugins.library().admitted(binding.digest);
-    let sight = admitted.map_or(ValidatorSight::Bytes, |admitted| admitted.description.sight);
-    if sight != ValidatorSight::Bytes
+    let sight = admitted.map_or(ValidatorLevel::Bytes, |admitted| admitted.description.sight);
+    if sight != ValidatorLevel::Bytes
         && let Some(viewer) = Viewer::new(node, key.bucket())
     {
         versions = found.versions;
@@ -169,7 +169,7 @@ fn is_document(host: &PluginHost, key: &Key) -> bool {
     let catalog = host.node.membership.catalog();
     catalog
         .bucket(key.bucket())
-        .is_some_and(|bucket| bucket.data_type.is_some() && catalog.parses_puts(bucket))
+        .is_some_and(|bucket| bucket.is_typed() && catalog.parses_puts(bucket))
 }
 
 /// Brings a value into the current format of the bucket's resolver, as a put would. Fails like `refusal`.
@@ -183,7 +183,7 @@ async fn upgrade(
     let bucket = snapshot
         .catalog
         .bucket(key.bucket())
-        .filter(|bucket| bucket.data_type.is_none());
+        .filter(|bucket| !bucket.is_typed());
     let Some(mut resolver) = bucket.and_then(|bucket| bucket.policy.resolver()).cloned() else {
         return Ok(());
     };

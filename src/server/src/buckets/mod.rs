@@ -274,7 +274,7 @@ impl BucketsService {
         checks
             .check_edits_choice(None, &properties, asked.edits)
             .await?;
-        let laws = if is_restored_unchecked && properties.data_type.is_some() {
+        let laws = if is_restored_unchecked && properties.is_typed() {
             LawVerdict::NotChecked
         } else {
             checks.check_laws(name, merging, &mut properties).await?
@@ -372,7 +372,7 @@ fn check_fixed(before: &Properties, wanted: &Properties) -> Result<(), Status> {
         "the collection separator"
     } else if wanted.has_caller_ids != before.has_caller_ids {
         "request_ids"
-    } else if wanted.edits.is_some() != before.edits.is_some() {
+    } else if wanted.merges_edits() != before.merges_edits() {
         "`edits`"
     } else {
         return Ok(());

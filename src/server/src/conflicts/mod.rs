@@ -34,7 +34,7 @@ use rejoin_core::limits::resolving::{
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, TTL_MS_MAX};
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::Key;
-use rejoin_core::reconcile::field_verdict::believe_in;
+use rejoin_core::reconcile::field_verdict::check_field_resolution;
 use rejoin_core::reconcile::question::{Ask, Question, Sender, canonical};
 use rejoin_core::reconcile::siblings::Siblings;
 use rejoin_core::reconcile::verdict::Verdict;
@@ -198,7 +198,7 @@ impl Inbox for InboxService {
             versions = policy_inputs(&stored, &properties, wall_ms);
         }
         let mut siblings = Siblings::new(canonical(versions)).ok_or_else(no_conflict)?;
-        siblings.are_variants = properties.edits.is_some();
+        siblings.are_variants = properties.merges_edits();
         let question = Question {
             key: key.clone().within(properties.stored_name(&name)),
             binding: binding.clone(),
@@ -214,8 +214,8 @@ impl Inbox for InboxService {
             .guests
             .ask(Some(sender), question, deadline.left_ms())
             .await;
-        let version = match believe_in(
-            properties.edits.as_deref(),
+        let version = match check_field_resolution(
+            properties.layout(),
             answer,
             &binding,
             &siblings,
@@ -242,7 +242,7 @@ impl Inbox for InboxService {
             ttl,
             ..PutRequest::new(key, found.context, version.clone())
         };
-        if properties.edits.is_some() {
+        if properties.merges_edits() {
             put.ttl = Ttl::Bucket;
             put.version.expires_at_ms = None;
         }
@@ -360,7 +360,7 @@ impl InboxService {
         use proto::watch_response::Event as Change;
         // One version of a document can hold undecided fields.
         let merges_edits = lookup::known_bucket(&self.node, &bucket)
-            .is_ok_and(|(_, bucket)| bucket.edits.is_some());
+            .is_ok_and(|(_, bucket)| bucket.merges_edits());
         let event = match change.event {
             Some(Change::Changed(changed)) if changed.standing < 2 && !merges_edits => {
                 Event::Clear(changed.key)

@@ -238,7 +238,7 @@ pub async fn conflicts(
     };
     let mut asked = decode_page(asked, partitions).map_err(status::of_page)?;
     asked.wanted = KeyFilter::InConflict;
-    let page = if lookup::properties_of(node, &asked.bucket)?.edits.is_some() {
+    let page = if lookup::properties_of(node, &asked.bucket)?.merges_edits() {
         let deadline = Deadline::after(timeout_ms);
         let mut page = page(node, &asked, timeout_ms.div_ceil(2)).await?;
         let read = stream::iter(page.keys).map(|key| undecided(node, &asked.bucket, key, deadline));

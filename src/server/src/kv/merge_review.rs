@@ -53,8 +53,8 @@ impl MergeReview {
         let properties = snapshot.catalog.bucket(bucket)?;
         properties.validator.as_ref()?;
         if properties.validator_mode == ValidatorMode::Warn
-            || snapshot.catalog.validator_sight(properties).sees_writes()
-            || (is_raw && properties.data_type.is_some())
+            || snapshot.catalog.validator_level(properties).sees_writes()
+            || (is_raw && properties.is_typed())
         {
             return None;
         }
@@ -88,7 +88,7 @@ impl MergeReview {
         let mut passing_failure = None;
         if object.versions().nth(1).is_none() {
             // One version was judged when it was written.
-        } else if self.properties.data_type.is_some() {
+        } else if self.properties.is_typed() {
             // The view of several states is a merge too, unless a pause prevents it.
             let is_merged = values.len() > 1 || values.iter().any(is_new);
             if is_merged && self.properties.paused().is_none() {
@@ -98,7 +98,7 @@ impl MergeReview {
             let merges = Vec::from_iter(values.iter().filter(|value| is_new(value)).cloned());
             if let Some((reason, is_passing)) = calls.first_objection(merges).await {
                 // A document from before a delete would bring back what that has removed (invariant 9).
-                if self.properties.edits.is_some()
+                if self.properties.merges_edits()
                     && object.versions().any(|(_, version)| version.is_tombstone())
                 {
                     return Err(unreadable(key, &reason, is_passing));

@@ -73,7 +73,7 @@ pub async fn try_write(
     if let Some(fit) = fit {
         warnings.extend(fit.warning(host, &reply.resolved, deadline).await);
     }
-    if reply.is_concurrent && !properties.merge_on_put && properties.edits.is_none() {
+    if reply.is_concurrent && !properties.merge_on_put && !properties.merges_edits() {
         // Each get will make the merge that this put does not store. Only a validator of values judges it then.
         properties.merge_on_put = true;
         if properties.sees_writes() {

@@ -41,7 +41,7 @@ impl Viewer {
     pub fn new(node: &Node, bucket: &BucketName) -> Option<Self> {
         let snapshot = node.membership.peek();
         let properties = snapshot.catalog.bucket(bucket)?;
-        properties.data_type.as_ref()?;
+        properties.data_type()?;
         let properties = snapshot.catalog.restricted(properties);
         let mut binding = properties.policy.resolver()?.clone();
         snapshot.scale(&mut binding);

@@ -124,7 +124,7 @@ fn merges_edits(node: &Node, bucket: &str) -> Result<bool, Status> {
         .peek()
         .catalog
         .bucket(&name)
-        .map(|bucket| bucket.edits.is_some());
+        .map(|bucket| bucket.merges_edits());
     found.ok_or_else(|| lookup::unknown(node, &name))
 }
 
@@ -135,7 +135,7 @@ fn check_context_is_used(node: &Node, request: &proto::ApplyRequest) -> Result<(
     }
     // In a bucket without a type, the client has to learn that this is no save.
     let bucket = lookup::bucket_name(&request.bucket)?;
-    if lookup::properties_of(node, &bucket)?.data_type.is_none() {
+    if !lookup::properties_of(node, &bucket)?.is_typed() {
         return Ok(());
     }
     let error = "an operation of a type needs no context; leave it out, or add the condition if-context (If-Match over HTTP) to apply it only if the key is unchanged";
@@ -145,7 +145,7 @@ fn check_context_is_used(node: &Node, request: &proto::ApplyRequest) -> Result<(
 fn survivors_warning(node: &Node, key: &Key) -> &'static str {
     let snapshot = node.membership.peek();
     match snapshot.catalog.bucket(key.bucket()) {
-        Some(bucket) if bucket.data_type.is_some() => {
+        Some(bucket) if bucket.is_typed() => {
             "a write that the context does not cover keeps the key's whole state; delete without a context, or apply `reset` or `clear`"
         }
         _ => {
@@ -178,7 +178,7 @@ pub(crate) fn name_caller(node: &Node, request: &mut PutRequest, permission: &Pe
     request.terms.sender = permission.sender_name();
     let catalog = &node.membership.peek().catalog;
     let bucket = catalog.bucket(request.key.bucket());
-    if bucket.is_some_and(|bucket| catalog.validator_sight(bucket).sees_writes()) {
+    if bucket.is_some_and(|bucket| catalog.validator_level(bucket).sees_writes()) {
         request.terms.caller = Some(permission.caller_name().into());
         request.terms.is_admin = permission.is_admin();
     }

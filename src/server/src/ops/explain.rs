@@ -66,7 +66,7 @@ pub async fn explain(
     };
     let found = node.shards.get(request, timeout_ms).await;
     let merges = Vec::from_iter(without_ancestor).join(", ");
-    let (conflicts, removed, variants) = match (&found, &properties.edits) {
+    let (conflicts, removed, variants) = match (&found, properties.layout()) {
         (Ok(found), Some(layout)) => (
             explain_fields::conflicts(found, layout, node.clock.now().wall_ms),
             explain_fields::removed(found, &replicas, layout),

@@ -33,7 +33,7 @@ pub async fn activate(
     let digest = find(host, &request.plugin).await?;
     if request
         .edits
-        .is_some_and(|edits| edits != before.edits.is_some())
+        .is_some_and(|edits| edits != before.merges_edits())
     {
         let error = "`edits` is fixed when a bucket is created; create another bucket, and copy the keys with `rejoin export` and `rejoin import`";
         return Err(status::invalid(Reason::BadProperties, error));
@@ -193,12 +193,12 @@ pub async fn rollback(
         Some(role) => before.role_rolled_back(role, request.to_epoch),
     };
     let mut back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
-    if back.edits.is_some() {
+    if back.merges_edits() {
         host.checks().adopt_layout(None, &mut back).await?;
     }
     if !request.force
         && role != Some(BindingRole::Validator)
-        && before.data_type.is_some()
+        && before.is_typed()
         && let Some((active, earlier)) = before.policy.resolver().zip(back.policy.resolver())
         && let Some(why) = host
             .checks()

@@ -8,7 +8,7 @@ use super::stored_sample::StoredSample;
 use crate::node::{Node, lookup};
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Binding, Policy, Properties, ValidatorSight};
+use rejoin_core::bucket::{Binding, Policy, Properties, ValidatorLevel};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
 use rejoin_core::metadata::grade::Action;
 use rejoin_core::metadata::row::PluginFacts;
@@ -191,7 +191,7 @@ impl BindingChecks<'_> {
             }
             // A stored row may lack the level.
             let sight = admitted.description.sight;
-            if sight != facts.sight && facts.sight == ValidatorSight::Bytes {
+            if sight != facts.sight && facts.sight == ValidatorLevel::Bytes {
                 let facts = PluginFacts {
                     sight,
                     ..facts.clone()
@@ -241,7 +241,7 @@ impl BindingChecks<'_> {
         let graded = catalog
             .plugin(resolver.digest)
             .and_then(|facts| facts.graded.as_ref());
-        let is_typed = properties.data_type.is_some();
+        let is_typed = properties.is_typed();
         // A data type is graded on the states that its `view` accepts, and its finding says if that mattered. Without a type
         // the bucket stores any bytes.
         let admitted = self.plugins.library().admitted(resolver.digest);

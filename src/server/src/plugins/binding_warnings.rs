@@ -6,7 +6,7 @@ use super::binding::BindingChecks;
 use super::layout::list_warnings;
 use super::merging::LawVerdict;
 use super::shipped::ShippedPlugin;
-use rejoin_core::bucket::{Binding, MergeOff, Properties, ValidatorMode, ValidatorSight};
+use rejoin_core::bucket::{Binding, MergeOff, Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_sandbox::guest::{Admitted, Description};
@@ -36,7 +36,7 @@ impl BindingChecks<'_> {
             if let Some(description) = self.description(digest) {
                 let plugin = self.label(digest);
                 let own = description.warnings.iter().filter(|warning| {
-                    after.edits.is_none() || !warning.starts_with("without `--edits`")
+                    !after.merges_edits() || !warning.starts_with("without `--edits`")
                 });
                 warnings.extend(own.map(|warning| format!("{plugin}: {warning}")));
             }
@@ -98,8 +98,8 @@ impl BindingChecks<'_> {
     ) -> Vec<String> {
         let catalog = self.node.membership.catalog();
         let mut warnings = list_warnings(before, after);
-        if before.edits.is_some()
-            && catalog.validator_sight(before).sees_writes()
+        if before.merges_edits()
+            && catalog.validator_level(before).sees_writes()
             && let Some((old, new)) = before.policy.resolver().zip(after.policy.resolver())
             && (old.digest != new.digest || old.params != new.params)
         {
@@ -116,12 +116,12 @@ impl BindingChecks<'_> {
                     "{earlier} no longer checks writes: {plugin} replaces it as the validator"
                 ));
             }
-            let old_sight = catalog.validator_sight(before);
-            let new_sight = catalog.validator_sight(after);
+            let old_sight = catalog.validator_level(before);
+            let new_sight = catalog.validator_level(after);
             let loss = if old_sight.sees_writes() && !new_sight.sees_writes() {
                 Some("deletes, callers or previous values")
             } else {
-                let reads_states = new_sight == ValidatorSight::Bytes && after.data_type.is_some();
+                let reads_states = new_sight == ValidatorLevel::Bytes && after.is_typed();
                 (reads_states && old_sight != new_sight).then_some("views")
             };
             if let Some(loss) = loss {
@@ -140,7 +140,7 @@ impl BindingChecks<'_> {
             warnings.push(format!("this change resumes the paused resolver {plugin}; `rejoin plugin pause {bucket}` pauses it again"));
         }
         if let Some((resolver, validator)) = after.policy.resolver().zip(after.validator.as_ref())
-            && catalog.validator_sight(after).sees_writes()
+            && catalog.validator_level(after).sees_writes()
             && before.policy.resolver() != Some(resolver)
             && self
                 .loaded(resolver.digest)
@@ -184,12 +184,12 @@ impl BindingChecks<'_> {
             )];
         }
         let catalog = self.node.membership.catalog();
-        if !catalog.validator_sight(after).sees_writes() {
+        if !catalog.validator_level(after).sees_writes() {
             return Vec::new();
         }
         let mut warnings = self.skipped_checks(bucket, after);
         let resolver = after.policy.resolver();
-        if after.data_type.is_some()
+        if after.is_typed()
             && resolver.is_some_and(|bound| ShippedPlugin::by_any_version(bound.digest).is_none())
         {
             warnings.push(format!("{plugin} sees the type's view, not its state; if one operation can change both the view and something that the view hides, check `operation` too"));
@@ -241,12 +241,12 @@ impl BindingChecks<'_> {
         let resolver = after.policy.resolver()?;
         let plugin = self.label(resolver.digest);
         if let Some((scope, incident)) = catalog.incident_of(resolver)
-            && (after.edits.is_none() || scope == IncidentScope::Quarantine)
+            && (!after.merges_edits() || scope == IncidentScope::Quarantine)
         {
             return Some(incident.advice(scope, bucket, resolver.digest));
         }
         let check_again = format!("`rejoin bucket set {bucket} --merge-on-put true`");
-        let is_withheld = after.edits.is_none() && catalog.withholds_merging(after);
+        let is_withheld = !after.merges_edits() && catalog.withholds_merging(after);
         let finding = match verdict {
             LawVerdict::Passed => return None,
             LawVerdict::Failed(finding) => finding.as_str(),
@@ -263,11 +263,11 @@ impl BindingChecks<'_> {
                 None => return None,
             },
         };
-        let consequence = if after.edits.is_some() {
+        let consequence = if after.merges_edits() {
             "so it may choose wrongly between concurrent values of a field, although all replicas will agree"
         } else if after.merge_on_put {
             "so the bucket may refuse operations or keep siblings"
-        } else if after.data_type.is_some() {
+        } else if after.is_typed() {
             "so the bucket refuses operations until a corrected version is activated"
         } else if is_withheld {
             "so merge on put is off until a corrected version is activated: concurrent puts pile up as siblings, and gets may show a wrong merge"
@@ -301,11 +301,11 @@ impl BindingChecks<'_> {
         let plugin = self.label(digest);
         let is_uploaded = ShippedPlugin::by_any_version(digest).is_none();
         match (description.is_three_way, after.ancestors) {
-            (true, _) if after.edits.is_some() => description.script.is_some().then(|| format!(
+            (true, _) if after.merges_edits() => description.script.is_some().then(|| format!(
                 "{plugin} uses the ancestor, but gets none in a bucket that merges edits; removals hold without it, and the rule `latest` decides between two changes of one field"
             )),
             // Built-in resolvers such as `shopping-cart` are meant to be used both ways.
-            (true, 0) if is_uploaded && after.edits.is_none() => Some(format!(
+            (true, 0) if is_uploaded && !after.merges_edits() => Some(format!(
                 "{plugin} uses the ancestor, but the bucket retains none, so every merge runs without one; retain some with `rejoin bucket set {bucket} --ancestors 2`"
             )),
             (false, 1..) => Some(format!(

@@ -64,10 +64,7 @@ impl BindingChecks<'_> {
 
     /// Whether the bucket's resolver is one that needs the choice. False until this node has loaded it.
     pub fn needs_edits_choice(&self, bucket: &Properties) -> bool {
-        let resolver = bucket
-            .policy
-            .resolver()
-            .filter(|_| bucket.data_type.is_none());
+        let resolver = bucket.policy.resolver().filter(|_| !bucket.is_typed());
         resolver
             .and_then(|resolver| self.loaded(resolver.digest))
             .is_some_and(|it| merges_parts(&it))

@@ -5,7 +5,7 @@
 use super::binding::BindingChecks;
 use super::shipped::ShippedPlugin;
 use rejoin_core::bucket::zones::QuorumScope;
-use rejoin_core::bucket::{Properties, ValidatorMode, ValidatorSight};
+use rejoin_core::bucket::{Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::BucketName;
 use rejoin_sandbox::guest::Admitted;
@@ -16,7 +16,7 @@ impl BindingChecks<'_> {
         let catalog = self.node.membership.catalog();
         let Some(validator) = properties.validator.as_ref().filter(|_| {
             properties.validator_mode == ValidatorMode::Enforce
-                && catalog.validator_sight(properties).sees_writes()
+                && catalog.validator_level(properties).sees_writes()
         }) else {
             return Vec::new();
         };
@@ -59,12 +59,12 @@ impl BindingChecks<'_> {
         if properties.ancestors > 0 {
             gaps.push("cannot see that each accepted put pushes out an ancestor; use a bucket with `--edits` instead of `--ancestors`".to_owned());
         }
-        if properties.data_type.is_some() || properties.policy.resolver().is_none() {
+        if properties.is_typed() || properties.policy.resolver().is_none() {
             return gaps;
         }
         if let Some(reason) = properties.paused() {
             gaps.push(format!("gets values without the resolver's checks of their format, and concurrent puts fail with WRITE_CONFLICT: {reason}"));
-        } else if !properties.merge_on_put && properties.edits.is_none() {
+        } else if !properties.merge_on_put && !properties.merges_edits() {
             gaps.push(format!("cannot judge merges while merge on put is off, so concurrent puts fail with WRITE_CONFLICT; run `rejoin bucket set {bucket} --merge-on-put true`"));
         }
         gaps
@@ -76,7 +76,7 @@ impl BindingChecks<'_> {
             Some(bound) => Some(self.loaded(bound.digest)?),
             None => None,
         };
-        let upgrader = resolver.as_ref().filter(|_| properties.data_type.is_none());
+        let upgrader = resolver.as_ref().filter(|_| !properties.is_typed());
         if upgrader.is_some_and(|it| {
             it.description.script.is_some() && it.description.script_upgrades.is_none()
         }) {
@@ -104,5 +104,5 @@ impl BindingChecks<'_> {
 /// Receipts hold the result, so it follows what the validator has declared: an upgrade of the nodes must not hide them from retries.
 pub fn has_caller_ids(catalog: &Catalog, bucket: &Properties) -> bool {
     bucket.has_caller_ids
-        || (catalog.validator_sight(bucket) == ValidatorSight::Stored && !bucket.is_exact())
+        || (catalog.validator_level(bucket) == ValidatorLevel::Stored && !bucket.is_exact())
 }

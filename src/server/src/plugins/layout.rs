@@ -5,7 +5,7 @@
 use super::binding::BindingChecks;
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Policy, Properties};
+use rejoin_core::bucket::{BucketKind, Policy, Properties};
 use rejoin_core::limits::edits::LAYOUT_BYTES_MAX;
 use rejoin_edits::Layout;
 use rejoin_sandbox::guest::Admitted;
@@ -22,7 +22,9 @@ impl BindingChecks<'_> {
         let refused = |why: String| status::invalid(Reason::BadProperties, why);
         let layout = match digest(wanted) {
             Some(same) if before.and_then(digest) == Some(same) => {
-                wanted.edits = before.and_then(|before| before.edits.clone());
+                if let Some(before) = before.filter(|before| before.merges_edits()) {
+                    wanted.kind = before.kind.clone();
+                }
                 return Ok(());
             }
             Some(digest) => {
@@ -32,32 +34,29 @@ impl BindingChecks<'_> {
                     .library()
                     .admitted(digest)
                     .map_err(|error| status::internal(error.to_string()))?;
-                layout_of(&resolver, wanted.edits.is_some()).map_err(|why| {
+                layout_of(&resolver, wanted.merges_edits()).map_err(|why| {
                     refused(format!("the resolver {} {why}", resolver.description.name))
                 })?
             }
             None if wanted.policy == Policy::LastWriteWins => Layout::Latest,
             None => Layout::Auto,
         };
-        if let Some(path) = before.and_then(|before| before.edits.as_ref()?.changed_path(&layout)) {
+        if let Some(path) = before.and_then(|before| before.layout()?.changed_path(&layout)) {
             return Err(refused(format!(
                 "the bucket merges edits, and its resolver has declared how `{path}` is split; keep that rule, use a new field, or move the data to a new bucket with `rejoin export` and `rejoin import`"
             )));
         }
-        wanted.edits = wanted.edits.is_some().then(|| layout.into());
+        if let BucketKind::Edits(declared) = &mut wanted.kind {
+            *declared = layout.into();
+        }
         Ok(())
     }
 }
 
 /// For a change of the arrays whose members merge one by one.
 pub(super) fn list_warnings(before: &Properties, after: &Properties) -> Vec<String> {
-    let [old, new] = [before, after].map(|bucket| {
-        bucket
-            .edits
-            .as_deref()
-            .map(Layout::lists)
-            .unwrap_or_default()
-    });
+    let [old, new] =
+        [before, after].map(|bucket| bucket.layout().map(Layout::lists).unwrap_or_default());
     let declared = Vec::from_iter(new.difference(&old).cloned()).join(", ");
     let dropped = Vec::from_iter(old.difference(&new).cloned()).join(", ");
     let mut warnings = Vec::new();

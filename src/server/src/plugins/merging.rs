@@ -48,7 +48,7 @@ impl BindingChecks<'_> {
     /// The request of an edit that binds a plugin, and does not mention merge on put.
     pub fn inherited_request(&self, before: &Properties) -> MergeRequest {
         if before.policy.resolver().is_none()
-            || before.data_type.is_some()
+            || before.is_typed()
             || (before.merge_on_put && self.allows_unlawful)
         {
             MergeRequest::IfLawful
@@ -69,7 +69,7 @@ impl BindingChecks<'_> {
         properties: &mut Properties,
     ) -> Result<LawVerdict, Status> {
         properties.merge_off = None;
-        if properties.edits.is_some() {
+        if properties.merges_edits() {
             if request == MergeRequest::On {
                 let error = "a bucket that merges edits applies its rule at each get, so it has no `merge_on_put`; leave that out";
                 return Err(status::invalid(Reason::BadProperties, error));
@@ -78,7 +78,7 @@ impl BindingChecks<'_> {
             properties.merge_on_put = false;
             return Ok(LawVerdict::NotChecked);
         }
-        if properties.data_type.is_some() {
+        if properties.is_typed() {
             let is_turned_off = matches!(request, MergeRequest::Off(_));
             self.check_type_laws(bucket, is_turned_off, properties)
                 .await?;

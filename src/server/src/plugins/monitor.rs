@@ -71,7 +71,7 @@ impl LawMonitor {
             resolver: resolver.clone(),
             value_bytes_max: properties.value_bytes_max,
             grade_at_upload: None,
-            is_typed: properties.data_type.is_some(),
+            is_typed: properties.is_typed(),
         };
         let (store, partition, wall_ms) = (
             self.store.clone(),

@@ -38,7 +38,7 @@ impl RefusalTrial {
         let validator = properties
             .validator
             .as_ref()
-            .filter(|it| it.digest == bound && properties.data_type.is_none())?;
+            .filter(|it| it.digest == bound && !properties.is_typed())?;
         let bound = Binding {
             scaling: Scaling::FuelAndMemory,
             ..validator.clone()

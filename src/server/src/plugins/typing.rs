@@ -9,7 +9,7 @@ use super::binding::BindingChecks;
 use super::shipped::{SHIPPED, ShippedPlugin, find};
 use crate::reason::Reason;
 use crate::status;
-use rejoin_core::bucket::{Binding, Properties, ValidatorMode, ValidatorSight};
+use rejoin_core::bucket::{Binding, Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
@@ -93,10 +93,7 @@ impl BindingChecks<'_> {
     /// Refuses a plugin without operations as the resolver of a typed bucket. The plugin has to be ready.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub fn check_type(&self, properties: &Properties) -> Result<(), Status> {
-        let Some((data_type, resolver)) = properties
-            .data_type
-            .as_ref()
-            .zip(properties.policy.resolver())
+        let Some((data_type, resolver)) = properties.data_type().zip(properties.policy.resolver())
         else {
             return Ok(());
         };
@@ -117,14 +114,14 @@ impl BindingChecks<'_> {
         before: &Properties,
         wanted: &Properties,
     ) -> Result<(), Status> {
-        if before.data_type != wanted.data_type {
+        if before.data_type() != wanted.data_type() {
             return Err(status::of_properties(PropertiesDecodeError::TypeIsFixed));
         }
         if before.validator != wanted.validator {
             self.check_validator(wanted)?;
         }
         let (Some(data_type), Some(old), Some(new)) = (
-            &before.data_type,
+            before.data_type(),
             before.policy.resolver(),
             wanted.policy.resolver(),
         ) else {
@@ -160,20 +157,18 @@ impl BindingChecks<'_> {
     /// Refuses a validator for a typed bucket if it could not do its job there. The plugins have to be ready.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(super) fn check_validator(&self, properties: &Properties) -> Result<(), Status> {
-        let Some((data_type, validator)) = properties
-            .data_type
-            .as_ref()
-            .zip(properties.validator.as_ref())
+        let Some((data_type, validator)) =
+            properties.data_type().zip(properties.validator.as_ref())
         else {
             return Ok(());
         };
         let admitted = self.plugins.library().admitted(validator.digest);
-        let sight = admitted.map_or(ValidatorSight::Bytes, |admitted| admitted.description.sight);
-        let sees_views = sight != ValidatorSight::Bytes;
+        let sight = admitted.map_or(ValidatorLevel::Bytes, |admitted| admitted.description.sight);
+        let sees_views = sight != ValidatorLevel::Bytes;
         let shipped = |binding: &Binding| ShippedPlugin::by_any_version(binding.digest);
         let has_shipped_type = properties.policy.resolver().and_then(shipped).is_some();
         // A script that 0.5.0 packed at the level `writes` keeps the engine that it had.
-        let reads_documents = matches!(sight, ValidatorSight::Outcomes | ValidatorSight::Stored);
+        let reads_documents = matches!(sight, ValidatorLevel::Outcomes | ValidatorLevel::Stored);
         let reads_only_json = shipped(validator).is_some()
             || (self.plugins.is_script(validator.digest) && !reads_documents);
         if !has_shipped_type || !reads_only_json || self.is_restored {

@@ -143,7 +143,7 @@ impl PluginUpgrader {
             role: plugin.role.into(),
             // The bucket keeps its rule, whose grade does not fall.
             allow_unlawful: true,
-            edits: Some(properties.edits.is_some()),
+            edits: Some(properties.merges_edits()),
             ..proto::ActivateRequest::default()
         };
         activate(host, request).await.map(drop)

@@ -22,7 +22,7 @@ use rejoin_core::health::Health;
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::opinions::Suspicion;
-use rejoin_core::names::{BucketName, Digest, Key, Millis, NodeId, RequestId};
+use rejoin_core::names::{BucketName, Digest, Key, Millis, NodeId, QuestionNumber, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::backfill::Reported;
 use rejoin_core::repair::hash_trees::Verification;
@@ -153,6 +153,7 @@ pub enum Input {
     },
     Answered {
         request_id: RequestId,
+        number: QuestionNumber,
         answer: Answer,
     },
     /// These buckets were removed.

@@ -38,7 +38,7 @@ use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{Millis, Now, RequestId};
+use rejoin_core::names::{Millis, Now, QuestionNumber, RequestId};
 use rejoin_core::reconcile::question::{Question, Sender};
 use rejoin_core::repair::admission::ClientWork;
 use rejoin_core::replica::disk::jobs::{FinishedJob, ReadJob};
@@ -493,9 +493,15 @@ impl Shard {
                     None => self.step_since(now, Event::Message { from, message }, at),
                 }
             }
-            Input::Answered { request_id, answer } => {
-                self.step(Event::Answered { request_id, answer })
-            }
+            Input::Answered {
+                request_id,
+                number,
+                answer,
+            } => self.step(Event::Answered {
+                request_id,
+                number,
+                answer,
+            }),
             Input::View { placement, buckets } => {
                 self.io.shadows.learn(&buckets);
                 self.step(Event::View { placement, buckets });
@@ -597,10 +603,11 @@ impl Shard {
             }
             Effect::Ask {
                 request_id,
+                number,
                 question,
                 sender,
                 timeout_ms,
-            } => self.ask(request_id, sender, question, timeout_ms),
+            } => self.ask((request_id, number), sender, question, timeout_ms),
             Effect::Progress {
                 change,
                 partition,
@@ -639,7 +646,7 @@ impl Shard {
     /// The job is not awaited: the workers answer every call, and a stopped shard needs no answer.
     fn ask(
         &self,
-        request_id: RequestId,
+        (request_id, number): (RequestId, QuestionNumber),
         sender: Option<Sender>,
         question: Question,
         timeout_ms: u64,
@@ -651,7 +658,15 @@ impl Shard {
         drop(self.io.supervisor.job("asking a guest", async move {
             let answer = guests.ask(sender, question, timeout_ms).await;
             let said = tried.is_some().then(|| answer.clone());
-            drop(inbox.send(Input::Answered { request_id, answer }).await);
+            drop(
+                inbox
+                    .send(Input::Answered {
+                        request_id,
+                        number,
+                        answer,
+                    })
+                    .await,
+            );
             // The client has its answer already.
             if let (Some(tried), Some(said)) = (tried, said) {
                 shadows.compare(tried, said, guests.workers()).await;

@@ -117,7 +117,9 @@ impl Traced {
                     trace.note(what);
                 }
             }
-            Event::Answered { request_id, answer } => {
+            Event::Answered {
+                request_id, answer, ..
+            } => {
                 if let Some((_, trace)) = self.request_ids.get(request_id) {
                     trace.note(judged(answer));
                 }

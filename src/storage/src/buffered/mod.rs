@@ -342,7 +342,7 @@ impl<F: EngineFile> Engine<F> {
         });
         let stored = stored.fuse().filter_map(|(key, stored)| {
             let value = self
-                .believe(&key, &stored)
+                .check_resolution(&key, &stored)
                 .ok()
                 .or_else(|| damaged_value(&key))?;
             Some((key, Some(value)))
@@ -355,7 +355,9 @@ impl<F: EngineFile> Engine<F> {
     /// What the file has under a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         let stored = self.read(|| self.file.get(key))?;
-        stored.map(|stored| self.believe(key, &stored)).transpose()
+        stored
+            .map(|stored| self.check_resolution(key, &stored))
+            .transpose()
     }
 
     /// Adds a batch so that no write can take a part of it, and returns the bytes that wait.
@@ -415,7 +417,7 @@ impl<F: EngineFile> Engine<F> {
         Ok(())
     }
 
-    fn believe(&self, key: &[u8], stored: &Bytes) -> Result<Bytes, StorageError> {
+    fn check_resolution(&self, key: &[u8], stored: &Bytes) -> Result<Bytes, StorageError> {
         open_item(key, stored).map_err(|why| {
             self.counters.corrupt_item(key);
             corrupt(key, &why)

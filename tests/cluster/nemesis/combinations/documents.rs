@@ -10,6 +10,7 @@ use crate::harness::{Harness, Node, bound, getting, most_time, putting, until};
 use crate::nemesis::history::Record;
 use crate::nemesis::workloads::Crowd;
 use bytes::Bytes;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rejoin_core::causality::context::Context;
 use rejoin_core::names::{BucketName, Key};
@@ -115,7 +116,9 @@ impl DocumentKey {
             }
             if let Some(node) = any_node(&self.crowd) {
                 let write = writer.draw(self.log.setting, rng);
-                let outcome = self.send(&node, &write, writer.context.clone()).await;
+                let outcome = self
+                    .send(&node, &write, writer.context.clone(), rng.random())
+                    .await;
                 self.note(writer, &write, outcome);
             }
         }
@@ -161,12 +164,28 @@ impl DocumentKey {
         Some((view, got.context))
     }
 
-    async fn send(&self, node: &Node, write: &Write, context: Bytes) -> Result<Reply, Status> {
+    async fn send(
+        &self,
+        node: &Node,
+        write: &Write,
+        context: Bytes,
+        has_token: bool,
+    ) -> Result<Reply, Status> {
         let bucket = self.bucket.to_owned();
         let key = self.key.clone().into();
         let condition = condition(write.condition).into();
         let request_id = write.request_id.clone().into();
         let connection = &node.connection;
+        let mut write_token = Bytes::new();
+        if has_token {
+            let asked = connection.request(proto::IssueWriteTokenRequest {
+                bucket: self.bucket.to_owned(),
+                key: self.key.clone().into(),
+                ..proto::IssueWriteTokenRequest::default()
+            });
+            let issued = connection.kv().issue_write_token(asked).await;
+            write_token = issued.map_or(write_token, |issued| issued.into_inner().write_token);
+        }
         let (dot, context, is_replayed, merged) = match &write.to {
             None => {
                 let delete = connection.request(proto::DeleteRequest {
@@ -174,6 +193,7 @@ impl DocumentKey {
                     key,
                     context,
                     condition,
+                    write_token,
                     ..proto::DeleteRequest::default()
                 });
                 let reply = connection.kv().delete(delete).await?.into_inner();
@@ -183,6 +203,7 @@ impl DocumentKey {
                 let put = proto::PutRequest {
                     context,
                     condition,
+                    write_token,
                     request_id,
                     ..putting(self.bucket, &self.key, &to.to_string())
                 };
@@ -201,6 +222,7 @@ impl DocumentKey {
                     operation: operation.to_string().into(),
                     context,
                     condition,
+                    write_token,
                     request_id,
                     omit_value: write.omits_value,
                     ..proto::ApplyRequest::default()

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct OwnAnswer {
     pub view: Option<Version>,
     pub changed: Option<bool>,
-    /// The view shows all that is stored, so a delete with the reply's context may remove it (law 9).
+    /// The view shows all that is stored, so a delete with the reply's context may remove it (invariant 9).
     pub is_current: bool,
 }
 
@@ -40,22 +40,21 @@ impl OwnAnswer {
             is_current: true,
         })
     }
+}
 
-    pub fn kept(&self) -> Option<FirstAnswer> {
-        let view = self.view.as_ref()?;
+impl FirstAnswer {
+    pub fn new(view: &Version, is_changed: bool) -> Option<Self> {
         let value = view.bytes()?;
-        Some(FirstAnswer {
+        Some(Self {
             value: (value.len() <= REMEMBERED_VIEW_BYTES_MAX).then(|| value[..].into()),
             hash: xxh3_64(value),
             content_type: view.content_type.as_str().into(),
             written_at_ms: view.written_at_ms,
             expires_at_ms: view.expires_at_ms,
-            is_changed: self.changed?,
+            is_changed,
         })
     }
-}
 
-impl FirstAnswer {
     pub(super) fn encode(&self, writer: &mut Writer) {
         writer.optional(self.value.as_deref(), |value, writer| writer.bytes(value));
         writer.fixed(self.hash);

@@ -2,42 +2,33 @@
 //!
 //! Invariant: it has no replica store and sends nothing, so it cannot write.
 
-use super::backings::Backings;
-use super::preparation::Preparation;
+use super::driver::WriteDriver;
+use super::needs::Method;
 use super::receipts::RecentReceipts;
-use super::saving::Saving;
 use super::step::{ClientWrite, LocalCopy, PrimariesHeard, PutOrigin, PutStep};
+use super::tokens::backings::Backings;
 use crate::bucket::Properties;
 use crate::causality::context::Context;
-use crate::causality::dot::{Actor, Dot, Incarnation};
+use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::coordinator::request::{PreviewReply, PutError, PutRequest};
-use crate::names::{ClientId, Millis, NodeId, Now};
+use crate::coordinator::warning::Warning;
+use crate::names::{ClientId, Millis, NodeId, Now, QuestionNumber};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Question, Sender};
+use crate::replica::store::PendingWrite;
+use bytes::Bytes;
 
-/// Stamps a save that is never stored. No node counts so many epochs.
-const PREVIEW_DOT: Dot = Dot {
-    actor: Actor {
-        incarnation: Incarnation(u64::MAX),
-        epoch: u64::MAX,
-    },
-    counter: 1,
-};
+/// Its caller keeps the time, so here none passes.
+const NOW: Millis = Millis(0);
 
 /// A put that is only tried.
 #[derive(Debug)]
 pub struct PutPreview {
-    put: TriedPut,
+    driver: WriteDriver,
     object: Object,
     wall_ms: u64,
-    is_typed: bool,
-}
-
-#[derive(Debug)]
-enum TriedPut {
-    Value(Box<Preparation>),
-    Document(Box<Saving>),
+    number: QuestionNumber,
 }
 
 /// What the caller has to do next.
@@ -62,103 +53,91 @@ impl PutPreview {
         let write = ClientWrite {
             origin: PutOrigin::Client(ClientId(0)),
             request,
-            deadline: Millis(0),
+            deadline: Millis(u64::MAX),
         };
         Ok(Self {
-            is_typed: properties.data_type.is_some(),
             object: properties.with_expiry(&object).into_owned(),
-            put: if properties.edits.is_some() {
-                TriedPut::Document(Box::new(Saving::new(write, properties, me.clone())))
-            } else {
-                TriedPut::Value(Box::new(Preparation::new(
-                    write,
-                    properties,
-                    me.clone(),
-                    wall_ms,
-                )))
-            },
+            driver: WriteDriver::new(write, properties, me.clone(), wall_ms),
             wall_ms,
+            number: QuestionNumber::default(),
         })
     }
 
     /// The first step. An error is the one that the put would get.
     pub fn begin(&mut self) -> Result<PreviewStep, PutError> {
-        let step = match &mut self.put {
-            TriedPut::Value(put) => put.begin(),
-            TriedPut::Document(save) => save.begin(),
-        };
+        let step = self.driver.begin(NOW);
         self.follow(step)
     }
 
     pub fn sender(&self) -> Sender {
-        match &self.put {
-            TriedPut::Value(put) => put.write().request.sender(),
-            TriedPut::Document(save) => save.write().request.sender(),
-        }
+        self.driver.first().request.sender()
     }
 
     pub fn on_answer(&mut self, answer: Answer) -> Result<PreviewStep, PutError> {
-        let step = match &mut self.put {
-            TriedPut::Value(put) => put.on_answer(answer),
-            TriedPut::Document(save) => save.on_answer(answer),
-        };
+        let step = self.driver.on_answer(self.number, answer, NOW);
         self.follow(step)
     }
 
     fn follow(&mut self, step: PutStep) -> Result<PreviewStep, PutError> {
-        match step {
-            PutStep::Ask(question) => Ok(PreviewStep::Ask(question)),
-            PutStep::ReadReplicas(_) | PutStep::ReadLocal => {
+        let next = match step {
+            _ if let Some((_, error)) = self.driver.failures.pop() => return Err(error),
+            PutStep::Fail(error) => return Err(error),
+            PutStep::Ask {
+                number, question, ..
+            } => {
+                self.number = number;
+                return Ok(PreviewStep::Ask(question));
+            }
+            PutStep::Store(write) => return Ok(PreviewStep::Done(Box::new(self.reply(*write)))),
+            PutStep::ReadReplicas(_) => {
+                self.driver
+                    .on_replicas(&self.object, true, PrimariesHeard::All)
+            }
+            PutStep::ReadLocal => {
                 let local = LocalCopy {
                     retained: &[],
                     object: &self.object,
                     recent: &RecentReceipts::default(),
                     backings: &Backings::default(),
                     now: Now {
-                        monotonic: Millis(0),
+                        monotonic: NOW,
                         wall_ms: self.wall_ms,
                     },
                 };
-                let step = match (&mut self.put, step) {
-                    (TriedPut::Value(put), _) => put.on_local(local),
-                    (TriedPut::Document(save), PutStep::ReadLocal) => {
-                        save.on_local(local, PREVIEW_DOT)
-                    }
-                    (TriedPut::Document(save), _) => save.on_replicas(PrimariesHeard::All),
-                };
-                self.follow(step)
+                self.driver.on_local(local, Dot::UNASSIGNED)
             }
-            PutStep::Store(write) => {
-                let put = match &self.put {
-                    TriedPut::Value(put) => put,
-                    TriedPut::Document(save) => {
-                        return Ok(PreviewStep::Done(Box::new(save.preview())));
-                    }
-                };
-                let is_live = write.version.is_live(self.wall_ms);
-                let siblings = self.uncovered(&write.context) + usize::from(is_live);
-                let request = &put.write().request;
-                let is_concurrent = if self.is_typed {
-                    self.uncovered(&Context::default()) > 0
-                } else {
-                    request.terms.condition.is_none() && self.uncovered(&request.context) > 0
-                };
-                Ok(PreviewStep::Done(Box::new(PreviewReply {
-                    is_concurrent,
-                    resolved: put.resolved().clone(),
-                    siblings,
-                    warnings: put.warnings(&write.version, siblings),
-                    stored: write.version,
-                })))
-            }
-            PutStep::Fail(error) => Err(error),
-            PutStep::Wait
-            | PutStep::StartOver
-            | PutStep::Resend(_)
-            | PutStep::Answer
-            | PutStep::Close => {
-                unreachable!("these steps follow the store, or need a request id")
-            }
+            other => unreachable!("{other:?} follows the store, or needs a request id"),
+        };
+        self.follow(next)
+    }
+
+    fn reply(&mut self, write: PendingWrite) -> PreviewReply {
+        let mut reply = self.driver.writes[0].reply.take().expect("it is decided");
+        let (request, bucket) = (&self.driver.first().request, self.driver.bucket());
+        let mut stored = write.version;
+        // A put that has not seen the stored document is refused.
+        let mut is_concurrent = false;
+        if self.driver.needs().method == Method::Save {
+            stored = reply.merged.unwrap_or_else(|| request.version.clone());
+        } else {
+            reply.siblings =
+                self.uncovered(&write.context) + usize::from(stored.is_live(self.wall_ms));
+            let bytes = stored.bytes().map_or(0, Bytes::len);
+            reply
+                .warnings
+                .splice(..0, Warning::of(bucket, bytes, reply.siblings));
+            is_concurrent = if bucket.is_typed() {
+                self.uncovered(&Context::default()) > 0
+            } else {
+                request.terms.condition.is_none() && self.uncovered(&request.context) > 0
+            };
+        }
+        PreviewReply {
+            is_concurrent,
+            resolved: reply.resolved,
+            siblings: reply.siblings,
+            warnings: reply.warnings,
+            stored,
         }
     }
 
@@ -172,13 +151,13 @@ impl PutPreview {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bucket::{Binding, DataType, Policy};
+    use crate::bucket::{Binding, BucketKind, DataType, Policy};
+    use crate::causality::dot::{Actor, Incarnation};
     use crate::causality::version::Version;
     use crate::names::{BucketName, Digest, Key};
     use crate::reconcile::answer::{GuestFailure, Judgement, Resolution};
     use crate::reconcile::question::Ask;
     use crate::reconcile::update::StateView;
-    use bytes::Bytes;
 
     const DIGEST: Digest = Digest([1; 32]);
 
@@ -187,7 +166,7 @@ mod tests {
             policy: Policy::Resolver(Binding::new(DIGEST)),
             merge_on_put: true,
             parses_puts: true,
-            data_type: Some(DataType {
+            kind: BucketKind::Typed(DataType {
                 name: "document".to_owned(),
                 is_exact: false,
             }),
@@ -312,7 +291,7 @@ mod tests {
     fn other_failed_merges_cost_no_write() {
         assert_eq!(put_y(documents(), &["x"], &kept("another reason")), Ok(2));
         let untyped = Properties {
-            data_type: None,
+            kind: BucketKind::Values,
             ..documents()
         };
         assert_eq!(put_y(untyped, &["x"], &trapped()), Ok(2));

@@ -156,7 +156,7 @@ impl Replication {
     }
 
     /// Delays the reply after W acknowledgements until all replicas have responded or the hold time ends. A sloppy put keeps half
-    /// of its time for the answer (law 2); a put with PW would rather miss its deadline than be missed by a read.
+    /// of its time for the answer (invariant 2); a put with PW would rather miss its deadline than be missed by a read.
     pub fn hold(&mut self, now: Millis, deadline: Millis, hold_ms: u64) {
         let hold_ms = match self.needed().primaries {
             0 => hold_ms.min(deadline.since(now) / 2),

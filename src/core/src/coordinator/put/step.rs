@@ -3,8 +3,8 @@
 //! Data only, apart from the search for a request's earlier attempt.
 
 use super::answers::FirstAnswer;
-use super::backings::Backings;
 use super::receipts::RecentReceipts;
+use super::tokens::backings::Backings;
 use crate::bucket::Properties;
 use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
@@ -13,8 +13,8 @@ use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scope::ScopeKind;
 use crate::coordinator::unmerge::Effort;
-use crate::names::{ClientId, Millis, NodeId, Now, RequestId};
-use crate::reconcile::question::Question;
+use crate::names::{ClientId, Millis, NodeId, Now, QuestionNumber, RequestId};
+use crate::reconcile::question::{Question, Sender};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
 use crate::replica::store::PendingWrite;
@@ -23,8 +23,14 @@ use crate::replica::store::PendingWrite;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PutStep {
     Wait,
-    /// Ask the guest, then call `on_answer`.
-    Ask(Box<Question>),
+    /// Ask the plugin, then call `on_answer` with this number.
+    Ask {
+        number: QuestionNumber,
+        question: Box<Question>,
+        /// Who bears a failure of the plugin on this input.
+        sender: Option<Sender>,
+        until: Millis,
+    },
     /// Read other replicas, sync them into the local copy, and call `on_replicas`.
     ReadReplicas(ReadPurpose),
     /// Read the local record and call `on_local`.

@@ -1,6 +1,6 @@
 //! Undoes a bad resolver's merges in one key: the current policy is applied to their inputs (`docs/design.md#undoing-merges`).
 //!
-//! Here are the request and its outcomes. `plan` finds the inputs, `doubt` the reasons not to trust them, and `put::unmerging`
+//! Here are the request and its outcomes. `plan` finds the inputs, `doubt` the reasons not to trust them, and `put::decide::unmerge`
 //! makes the write.
 //!
 //! Invariant: an unmerge stores what the current policy would have stored, or nothing.

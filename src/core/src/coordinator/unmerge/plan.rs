@@ -72,10 +72,7 @@ impl UnmergePlan {
         };
         let retained_since_ms = wall_ms.saturating_sub(bucket.retention.age_ms);
         // The states of a type say themselves what was removed.
-        let writes = bucket
-            .data_type
-            .is_none()
-            .then(|| Writes::new(object, retained));
+        let writes = (!bucket.is_typed()).then(|| Writes::new(object, retained));
         let mut plan = Self {
             is_whole: true,
             ..Self::default()

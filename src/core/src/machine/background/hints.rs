@@ -8,6 +8,7 @@ use crate::bucket::Ack;
 use crate::limits::{HINT_DELIVERY_MS, HINT_SLICE_ITEMS};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
+use crate::machine::context::peer_state::PeerState;
 use crate::machine::context::view::ShardView;
 use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{Millis, NodeId, RequestId};
@@ -82,7 +83,8 @@ impl HintDelivery {
     }
 
     pub fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
-        self.offers.next_at(|home| cx.peers.is_down(home))
+        self.offers
+            .next_at(|home| cx.peers.state(home) == PeerState::Down)
     }
 
     /// Sends the hints that are due, as many as the window and the background rate allow (6.5).
@@ -90,10 +92,9 @@ impl HintDelivery {
         if cx.is_suspended() {
             return; // A delivered hint has to be deleted, which is a write.
         }
-        for home in self
-            .offers
-            .due(cx.now.monotonic, |home| cx.peers.is_down(home))
-        {
+        for home in self.offers.due(cx.now.monotonic, |home| {
+            cx.peers.state(home) == PeerState::Down
+        }) {
             self.offer(cx, &home);
         }
         self.offers

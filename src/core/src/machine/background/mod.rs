@@ -455,7 +455,7 @@ impl Background {
         // If this node is sick itself, a failure says nothing of the peer.
         if ended.purpose != ExchangePurpose::Round
             && cx.health().can(Ability::Upkeep)
-            && !cx.peers.is_unreachable(peer)
+            && cx.peers.state(peer).can_receive()
         {
             let has_progressed = ended.outcome.is_ok() || ended.keys_repaired > 0;
             cx.peers

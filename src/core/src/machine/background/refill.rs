@@ -11,6 +11,7 @@ use crate::health::{Ability, Ailment};
 use crate::limits::TRANSFER_RETRY_MS;
 use crate::limits::disk::NO_PROGRESS_MS;
 use crate::machine::context::ShardContext;
+use crate::machine::context::peer_state::PeerState;
 use crate::machine::effect::Effect;
 use crate::names::{Millis, NodeId};
 use crate::repair::difference::Mode;
@@ -149,7 +150,8 @@ impl Refills {
         // What an owner has said counts for more than what the catalog says of it.
         let holding = |node: &NodeId| {
             taken.get(node).copied().or_else(|| {
-                (!cx.peers.is_down(node)).then(|| placement.holding(partition, n, node))
+                (cx.peers.state(node) != PeerState::Down)
+                    .then(|| placement.holding(partition, n, node))
             })
         };
         let has_owner = |counts: &dyn Fn(&NodeId) -> bool| {
@@ -183,7 +185,7 @@ impl Refills {
         // An emptied owner may not have known the bucket yet, and have left out a hint that it had taken.
         let is_complete =
             owners.is_empty() && taken.values().all(|holding| *holding < Holding::Emptied);
-        owners.retain(|node| !cx.peers.is_down(node));
+        owners.retain(|node| cx.peers.state(node) != PeerState::Down);
         owners.retain(|node| is_whole || !has_taken_whole || !is_stuck(cx, node));
         let next = owners.into_iter().min_by_key(|node| {
             (

@@ -1,6 +1,7 @@
 //! The one place where the components of a shard ask what a node can do, be it this one or a peer (invariant 19).
 
 use super::ShardContext;
+use super::peer_state::PeerState;
 use crate::health::{Ability, Ailment, Health};
 use crate::limits::disk::SPARE_PER_HINT_BYTE;
 use crate::machine::message::Message;
@@ -76,12 +77,14 @@ impl ShardContext {
 
     /// Whether a node is up, and fit for some work.
     pub fn can(&self, node: &NodeId, ability: Ability) -> bool {
-        !self.peers.is_down(node) && self.health_of(node).can(ability)
+        self.peers.state(node) != PeerState::Down && self.health_of(node).can(ability)
     }
 
     /// The node that does the upkeep which one of these has to do: the first healthy one, or else the least sick.
     pub fn first_fit<'a>(&self, nodes: &'a [NodeId]) -> Option<&'a NodeId> {
-        let up = nodes.iter().filter(|node| !self.peers.is_down(node));
+        let up = nodes
+            .iter()
+            .filter(|node| self.peers.state(node) != PeerState::Down);
         up.min_by_key(|node| {
             let health = self.health_of(node);
             let cannot =

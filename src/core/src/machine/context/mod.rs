@@ -9,6 +9,7 @@ mod health;
 pub mod in_flight;
 pub mod outbox;
 pub mod peer_health;
+pub mod peer_state;
 pub mod view;
 pub mod vitals;
 
@@ -18,12 +19,12 @@ use super::message::Message;
 use crate::bucket::Policy;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
-use crate::coordinator::put::backings::Backings;
+use crate::coordinator::put::tokens::backings::Backings;
 use crate::coordinator::quorum::WaitRound;
 use crate::coordinator::request::PutRequest;
 use crate::limits::DEADLINE_MAX_MS;
 use crate::limits::reads::{DISK_WAIT_MS, PUT_DISK_WAIT_MS};
-use crate::names::{Digest, Key, Millis, NodeId, Now, RequestId};
+use crate::names::{Digest, Key, Millis, NodeId, Now, QuestionNumber, RequestId};
 use crate::reconcile::question::{Question, Sender};
 use crate::repair::admission::{Admission, WorkKind};
 use crate::repair::hash_trees::HashTrees;
@@ -212,7 +213,7 @@ impl ShardContext {
         let may_merge = self
             .view
             .properties(key)
-            .is_some_and(|bucket| bucket.policy != Policy::Siblings || bucket.edits.is_some());
+            .is_some_and(|bucket| bucket.policy != Policy::Siblings || bucket.merges_edits());
         self.store
             .probe_key(role, self.view.partition_of(key), key, may_merge);
     }
@@ -252,7 +253,7 @@ impl ShardContext {
     /// Asks a guest, which has until `deadline` to answer.
     pub fn ask_guest(
         &mut self,
-        request_id: RequestId,
+        (request_id, number): (RequestId, QuestionNumber),
         question: Question,
         sender: Option<Sender>,
         deadline: Millis,
@@ -261,6 +262,7 @@ impl ShardContext {
         let timeout_ms = deadline.since(self.now.monotonic);
         self.outbox.push(Effect::Ask {
             request_id,
+            number,
             question,
             sender,
             timeout_ms,

@@ -4,6 +4,7 @@
 //!
 //! Invariant: only a reply proves that a peer can be reached; a request from it proves one direction.
 
+use super::peer_state::PeerState;
 use super::view::ShardView;
 use crate::bucket::{BucketTable, Properties};
 use crate::coordinator::peer_load::PeerLoad;
@@ -71,7 +72,7 @@ impl PeerHealth {
         self.on_in_touch(view, now);
         self.contacts.on_connected(peer);
         self.detector.on_sign(peer, now);
-        if self.is_doubted(peer) && is_watched(view, peer) {
+        if self.state(peer).is_doubted() && is_watched(view, peer) {
             self.silences.on_connected(peer, now);
         }
     }
@@ -172,16 +173,18 @@ impl PeerHealth {
         self.buckets_then = view.shared_buckets();
     }
 
-    pub fn is_down(&self, peer: &NodeId) -> bool {
-        self.detector.is_down(peer)
+    pub fn state(&self, peer: &NodeId) -> PeerState {
+        let is_overdue = self.silences.is_doubted(peer) || self.detector.is_suspected(peer);
+        match (self.contacts.is_unconnected(peer), is_overdue) {
+            (_, true) if self.detector.is_down(peer) => PeerState::Down,
+            (false, false) => PeerState::Answering,
+            (false, true) => PeerState::Late,
+            (true, false) => PeerState::Connecting,
+            (true, true) => PeerState::Unreachable,
+        }
     }
 
-    /// Whether a peer is doubted, suspected or down.
-    pub fn is_doubted(&self, peer: &NodeId) -> bool {
-        self.silences.is_doubted(peer) || self.detector.is_suspected(peer)
-    }
-
-    /// Those peers.
+    /// The peers that have failed to answer.
     pub fn doubted(&self) -> Vec<NodeId> {
         let mut peers = self.detector.suspected();
         peers.extend(self.silences.doubted().cloned());
@@ -191,23 +194,14 @@ impl PeerHealth {
     /// Whether a peer can be given a write that cannot be taken back. If it cannot be pinged, nothing else would tell.
     pub fn is_lively(&self, view: &ShardView, peer: &NodeId, now: Millis) -> bool {
         let within_ms = view.settings().sign_of_life_ms;
-        (self.silences.has_answered(peer, within_ms, now) && !self.is_doubted(peer))
+        (self.silences.has_answered(peer, within_ms, now) && !self.state(peer).is_doubted())
             || !is_watched(view, peer)
-    }
-
-    /// Whether a peer is known to receive nothing now: it has no connection, or it is down.
-    pub fn is_unreachable(&self, peer: &NodeId) -> bool {
-        self.contacts.is_unconnected(peer) || self.is_down(peer)
     }
 
     /// Whether the owners of a key stay as they are, and each can be expected to answer at once.
     pub fn is_calm(&self, list: &PreferenceList, now: Millis) -> bool {
-        let is_doubtful = |node| {
-            self.is_doubted(node)
-                || self.contacts.is_unconnected(node)
-                || self.contacts.is_awaited(node)
-                || self.load.is_busy(node, now)
-        };
+        let is_doubtful =
+            |node| self.state(node) != PeerState::Answering || self.load.is_busy(node, now);
         list.pending.is_empty() && list.heirs.is_empty() && !list.primaries.iter().any(is_doubtful)
     }
 
@@ -219,7 +213,7 @@ impl PeerHealth {
         needed: Needed,
     ) -> QuorumTracker {
         let needed = needed.widened(properties, list.primaries.len());
-        QuorumTracker::new(list, |node| self.is_down(node), needed)
+        QuorumTracker::new(list, |node| self.state(node) == PeerState::Down, needed)
             .awaiting(|node| self.contacts.is_awaited(node))
     }
 

@@ -1,6 +1,6 @@
 //! Plans the read by which a write learns what its coordinator has missed (`docs/design.md#consulting-the-replicas`).
 //!
-//! Invariant: only a condition, a validator or an unmerge needs more answers than its write needs acknowledgements (law 2).
+//! Invariant: only a condition, a validator or an unmerge needs more answers than its write needs acknowledgements (invariant 2).
 
 use super::put_plan::PutPlan;
 use crate::bucket::zones::QuorumScope;
@@ -12,6 +12,7 @@ use crate::coordinator::quorum::Needed;
 use crate::coordinator::request::{GetError, GetRequest, PutError, ReadOptions, Rejection};
 use crate::limits::writes::{CATCH_UP_MS, CATCH_UP_NEW_KEYS_MS, LATEST_READ_MS};
 use crate::machine::context::ShardContext;
+use crate::machine::context::peer_state::PeerState;
 use crate::names::{Millis, NodeId, RequestId};
 
 /// One read for one write.
@@ -65,14 +66,14 @@ impl Consultation {
             write,
             purpose,
             request: get.clone(),
-            until: put.deadline(),
+            until: put.driver.deadline(),
             enough: None,
             next: None,
             is_unconfirmed: false,
             answered: 0,
             census: None,
         };
-        let patient = judge_by(cx.now.monotonic, put.deadline());
+        let patient = judge_by(cx.now.monotonic, put.driver.deadline());
         let brief = patient.min(cx.now.monotonic.after(LATEST_READ_MS));
         let primaries = &scope.list.primaries;
         let properties = cx.view.properties(&request.key)?;
@@ -111,7 +112,7 @@ impl Consultation {
             own.request.options.pr = Some(needed.answers.max(needed.primaries));
         } else if purpose != ReadPurpose::Condition {
             let majority = replicas / 2 + 1;
-            let needed = put.replication().needed();
+            let needed = put.replication.needed();
             let enough = Needed::new(
                 needed.answers.max(needed.primaries).min(majority),
                 needed.primaries.min(majority),
@@ -217,22 +218,23 @@ fn local_copy(cx: &mut ShardContext, put: &PutCoordinator) -> Object {
 
 fn count_up<'a>(cx: &ShardContext, nodes: impl Iterator<Item = &'a NodeId>, at_most: u8) -> u8 {
     nodes
-        .filter(|node| !cx.peers.is_down(node))
+        .filter(|node| cx.peers.state(node) != PeerState::Down)
         .take(at_most.into())
         .count() as u8
 }
 
-/// Whether this node is or was lately out of touch, and has no copy from after that. The clocks only decide whether to ask (law 3).
+/// Whether this node is or was lately out of touch, and has no copy from after that. The clocks only decide whether to ask (invariant 3).
 fn may_have_missed_zones(
     cx: &mut ShardContext,
     put: &PutCoordinator,
     remote: &[Vec<NodeId>],
 ) -> bool {
-    if remote
-        .iter()
-        .flatten()
-        .any(|node| cx.peers.contacts.is_unconnected(node) && !cx.peers.is_down(node))
-    {
+    if remote.iter().flatten().any(|node| {
+        matches!(
+            cx.peers.state(node),
+            PeerState::Connecting | PeerState::Unreachable
+        )
+    }) {
         return true;
     }
     let since_ms = cx.now.monotonic.since(cx.peers.in_touch_since);

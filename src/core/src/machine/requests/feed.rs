@@ -13,9 +13,10 @@ use crate::coordinator::request::GetError;
 use crate::health::Health;
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
+use crate::machine::context::peer_state::PeerState;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Millis, NodeId, QuestionNumber, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::replica::change_journal::topic::FeedTopic;
 use crate::ring::partition::PartitionId;
@@ -115,7 +116,7 @@ impl Feeds {
                 cx.in_flight.close(id);
                 id = cx.in_flight.open(InFlightKind::Feed, until);
                 cx.in_flight.hold(id, read.held_bytes);
-                cx.ask_guest(id, *question, None, until);
+                cx.ask_guest((id, QuestionNumber::default()), *question, None, until);
             }
             ShowingStep::End => {
                 cx.in_flight.close(id);
@@ -142,7 +143,7 @@ impl Feeds {
         input(&mut page);
         let now = cx.now.monotonic;
         loop {
-            let left_out = page.leave_out(|node| cx.peers.is_doubted(node), false);
+            let left_out = page.leave_out(|node| cx.peers.state(node).is_doubted(), false);
             if page.listens {
                 self.waits.on_left_out(left_out);
                 let lost = page.leave_out(|node| is_lost(cx, node), true);
@@ -153,7 +154,7 @@ impl Feeds {
                 FeedStep::Ask(mut questions, listens) => {
                     cx.in_flight.close(id);
                     id = cx.in_flight.open(InFlightKind::Feed, now);
-                    questions.retain(|node, _| !cx.peers.is_down(node));
+                    questions.retain(|node, _| cx.peers.state(node) != PeerState::Down);
                     page.spare_slow(&mut questions, &cx.nodes_that(Health::is_slow));
                     page.on_asked(&questions, cx.wait_round(), now);
                     send_queries(cx, id, &page.topic, questions, listens);

@@ -10,6 +10,7 @@ use crate::coordinator::request::PutError;
 use crate::limits::FORWARDS_REMEMBERED_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
+use crate::machine::context::peer_state::PeerState;
 use crate::machine::effect::Effect;
 use crate::machine::message::Message;
 use crate::names::{Millis, NodeId, RequestId};
@@ -51,7 +52,10 @@ impl Forwards {
         }
         if now >= forward.deadline {
             self.step(cx, id, Forward::on_deadline)
-        } else if forward.tried().is_some_and(|node| cx.peers.is_down(node)) {
+        } else if forward
+            .tried()
+            .is_some_and(|node| cx.peers.state(node) == PeerState::Down)
+        {
             self.step(cx, id, Forward::on_coordinator_down)
         } else {
             set_timer(cx, id, forward);
@@ -145,7 +149,7 @@ fn is_ready(cx: &ShardContext, node: &NodeId) -> bool {
 }
 
 /// An ordered write waits until its primary counts as down: beside a slow one, a second coordinator could let two writers win.
-/// With tokens it need not, because the deciders accept only one of them. Any other put keeps half of its time for a fallback (law 2).
+/// With tokens it need not, because the deciders accept only one of them. Any other put keeps half of its time for a fallback (invariant 2).
 fn choose(cx: &mut ShardContext, forward: &mut Forward, since: Millis) -> ForwardStep {
     let now = cx.now.monotonic;
     let is_ordered = PutPlan::new(cx, &forward.request).is_ok_and(|plan| plan.is_ordered());
@@ -153,13 +157,17 @@ fn choose(cx: &mut ShardContext, forward: &mut Forward, since: Millis) -> Forwar
     let is_overdue = !is_ordered && waited_ms >= forward.deadline.since(since) / 2;
     let leaves_doubted = cx.leaves_doubted(&forward.request);
     let step = forward.choose(|node| {
-        if cx.peers.is_down(node) || (leaves_doubted && cx.peers.is_doubted(node)) {
+        if cx.peers.state(node) == PeerState::Down
+            || (leaves_doubted && cx.peers.state(node).is_doubted())
+        {
             ProbeState::Lost
         } else if is_ready(cx, node) {
             ProbeState::Ready
         } else if is_overdue {
             ProbeState::Lost
-        } else if !is_ordered && (cx.peers.is_doubted(node) || waited_ms >= probe_wait_ms(cx)) {
+        } else if !is_ordered
+            && (cx.peers.state(node).is_doubted() || waited_ms >= probe_wait_ms(cx))
+        {
             ProbeState::Late
         } else {
             ProbeState::Probed

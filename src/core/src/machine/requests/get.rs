@@ -4,7 +4,7 @@
 
 use super::consultation::Consultation;
 use super::read_plan::ReadPlan;
-use crate::bucket::{Ack, Policy};
+use crate::bucket::{Ack, BucketKind, Policy};
 use crate::causality::object::Object;
 use crate::coordinator::get::{GetCoordinator, GetStep};
 use crate::coordinator::quorum::ReadKind;
@@ -14,9 +14,10 @@ use crate::limits::{READ_REPAIR_WINDOW_MS, UNHEDGED_ONE_IN};
 use crate::machine::context::ShardContext;
 use crate::machine::context::disk_queue::{DeferredWork, ReadRepair};
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
+use crate::machine::context::peer_state::PeerState;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Key, Millis, NodeId, QuestionNumber, RequestId};
 use crate::replica::disk::waiter::ReadClass;
 use crate::replica::merge_log::as_much_as_fits;
 use std::collections::{BTreeMap, VecDeque};
@@ -65,7 +66,9 @@ impl Gets {
         match admit(cx, None, request, deadline, self.started) {
             Ok(mut get) => {
                 if write.awaits_reconnection() {
-                    get = get.awaiting(|node| node != cx.view.me() && !cx.peers.is_down(node));
+                    get = get.awaiting(|node| {
+                        node != cx.view.me() && cx.peers.state(node) != PeerState::Down
+                    });
                 }
                 let id = cx.in_flight.open(InFlightKind::Get, deadline);
                 self.open.insert(id, Box::new(get));
@@ -157,7 +160,12 @@ impl Gets {
         let (client, now) = (get.client, cx.now.monotonic);
         match step {
             GetStep::Wait => {}
-            GetStep::Reconcile(question) => cx.ask_guest(id, *question, None, get.on_asked(now)),
+            GetStep::Reconcile(question) => cx.ask_guest(
+                (id, QuestionNumber::default()),
+                *question,
+                None,
+                get.on_asked(now),
+            ),
             GetStep::Answer(mut reply) => {
                 // No replica is the fastest if all have handed the key over. The context must still not look absent.
                 if reply.context.is_absent() {
@@ -323,8 +331,7 @@ fn admit(
     let mut properties = properties.clone();
     if client.is_none() {
         properties.policy = Policy::Siblings;
-        properties.data_type = None;
-        properties.edits = None;
+        properties.kind = BucketKind::Values;
     }
     let mut get = GetCoordinator::start(
         client.unwrap_or(ClientId(0)),

@@ -9,20 +9,18 @@ mod feed;
 mod feed_waits;
 mod forward;
 mod get;
-mod heavy_keys;
 mod held_writes;
+mod key_queues;
 mod list;
-mod merge_queue;
-mod open_offers;
 mod put;
 mod put_entry;
-mod put_offer;
 mod put_plan;
 mod put_store;
 mod read_plan;
 mod relay;
 mod restore;
 mod scan;
+mod tokens;
 mod unmerge;
 mod yielding;
 
@@ -131,7 +129,11 @@ impl ClientRequests {
                 request,
                 timeout_ms,
             } => unmerge::start(cx, &mut self.puts, client, *request, timeout_ms),
-            Event::Answered { request_id, answer } => {
+            Event::Answered {
+                request_id,
+                number,
+                answer,
+            } => {
                 cx.activity.guest_failures += u64::from(matches!(answer, Answer::Failed(_)));
                 match cx.in_flight.kind(request_id) {
                     Some(InFlightKind::Scan) => self.scans.on_resolved(cx, request_id, answer),
@@ -139,7 +141,7 @@ impl ClientRequests {
                     Some(InFlightKind::Get) => self
                         .gets
                         .step(cx, request_id, |get| get.on_resolved(answer)),
-                    _ => self.puts.on_answer(cx, request_id, answer),
+                    _ => self.puts.on_answer(cx, request_id, number, answer),
                 }
             }
             _ => {}

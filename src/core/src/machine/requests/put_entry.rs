@@ -19,7 +19,7 @@ use crate::replica::layout::ReplicaRole;
 
 /// Where a validator guards outcomes, drops the options of a client that ask for less than the bucket does. With them, a write could
 /// miss an acknowledged one, or be missed by the next.
-pub fn uphold_bucket(cx: &ShardContext, request: &mut PutRequest) {
+pub fn enforce_bucket_quorums(cx: &ShardContext, request: &mut PutRequest) {
     if request.terms.caller.is_none() {
         return;
     }
@@ -78,8 +78,8 @@ pub fn doubts_quorum(cx: &ShardContext, request: &PutRequest, route: &PutRoute) 
     cx.view.settings().sign_of_life_ms > 0
         && !cx.peers.doubted().is_empty()
         && PutPlan::new(cx, request).is_ok_and(|plan| {
-            let is_lost = |node: &NodeId| cx.peers.is_unreachable(node);
-            let is_silent = |node: &NodeId| is_lost(node) || cx.peers.is_doubted(node);
+            let is_lost = |node: &NodeId| !cx.peers.state(node).can_receive();
+            let is_silent = |node: &NodeId| is_lost(node) || cx.peers.state(node).is_doubted();
             plan.check_without(needed, is_silent).is_err()
                 && plan.check_without(needed, is_lost).is_ok()
         })
@@ -88,7 +88,7 @@ pub fn doubts_quorum(cx: &ShardContext, request: &PutRequest, route: &PutRoute) 
 /// Until when a put waits for a validator, or the type or resolver that it depends on, which this node is still loading. It then goes on, and fails if it needs that.
 pub fn awaits_plugin(cx: &ShardContext, write: &ClientWrite, route: &PutRoute) -> Option<Millis> {
     let bucket = &route.properties;
-    let data_type = bucket.data_type.as_ref().and(bucket.policy.resolver());
+    let data_type = bucket.data_type().and(bucket.policy.resolver());
     let mut needed = bucket
         .validator
         .iter()
@@ -153,11 +153,11 @@ pub fn other_primaries(cx: &ShardContext, request: &PutRequest) -> Vec<NodeId> {
 /// Called whenever an open put begins to wait.
 pub fn keep_loaded(cx: &mut ShardContext, id: RequestId, put: &PutCoordinator) {
     let waiter = DiskWaiter::Put(id);
-    if put.replication().stored().is_some() {
+    if put.replication.stored().is_some() {
         cx.store.disk_mut().release(&waiter);
     } else if !cx.store.disk().has_begun(&waiter) {
         cx.store.disk().is_loaded(&waiter, ReadClass::Key, || {
-            cx.probe_put(&put.request().key, put.replication().role())
+            cx.probe_put(&put.request().key, put.replication.role())
         });
     }
 }

@@ -2,14 +2,15 @@
 //!
 //! Stores and sends nothing.
 //!
-//! Invariant: a shortage of nodes that is known is reported before anything is stored, so that the client may retry (law 8).
-//! A put for which one node is enough always finds this node (law 2).
+//! Invariant: a shortage of nodes that is known is reported before anything is stored, so that the client may retry (invariant 8).
+//! A put for which one node is enough always finds this node (invariant 2).
 
 use crate::bucket::Properties;
 use crate::bucket::PropertiesError;
 use crate::bucket::check_durable;
 use crate::bucket::zones::{QuorumScope, check_write_zones};
 use crate::coordinator::durable::Durable;
+use crate::coordinator::put::needs::is_ordered;
 use crate::coordinator::put::step::{OwnersVersion, PutOrigin, PutRoute};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
@@ -19,6 +20,7 @@ use crate::coordinator::token::DECIDERS;
 use crate::health::{Ability, Ailment, Health};
 use crate::limits::SHARD_WAITING_MAX;
 use crate::machine::context::ShardContext;
+use crate::machine::context::peer_state::PeerState;
 use crate::names::NodeId;
 use crate::replica::layout::ReplicaRole;
 use std::borrow::Cow;
@@ -83,10 +85,8 @@ impl<'a> PutPlan<'a> {
         self.scope.list.primaries.contains(self.cx.view.me())
     }
 
-    /// Whether the key's first reachable primary is to coordinate. That is so for all writes of a typed bucket: an operation
-    /// that had not yet heard of an acknowledged delete would bring the old state back.
     pub fn is_ordered(&self) -> bool {
-        self.request.is_ordered() || self.properties.has_one_state()
+        is_ordered(self.request, self.properties)
     }
 
     /// The primaries that are asked to coordinate before this node does, in that order.
@@ -126,7 +126,7 @@ impl<'a> PutPlan<'a> {
         deciders.into_iter().flatten().filter(move |node| {
             let is_fit = |node: &NodeId| cx.can(node, Ability::Store);
             *node != cx.view.me()
-                && !cx.peers.is_unreachable(node)
+                && cx.peers.state(node).can_receive()
                 && (is_fit(node) || !self.other_fallbacks().iter().any(is_fit))
         })
     }
@@ -291,7 +291,7 @@ impl<'a> PutPlan<'a> {
         self.candidates(&self.scope.list.primaries)
     }
 
-    /// The other fallbacks that are up, in the order in which they are tried. Other zones are the last resort (law 2).
+    /// The other fallbacks that are up, in the order in which they are tried. Other zones are the last resort (invariant 2).
     pub fn other_fallbacks(&self) -> Vec<NodeId> {
         let mut nodes = self.candidates(&self.scope.list.fallbacks);
         nodes.extend(self.candidates(&self.scope.remote.concat()));
@@ -302,13 +302,14 @@ impl<'a> PutPlan<'a> {
         let cx = self.cx;
         let others = nodes
             .iter()
-            .filter(|node| *node != cx.view.me() && !cx.peers.is_down(node));
+            .filter(|node| *node != cx.view.me() && cx.peers.state(node) != PeerState::Down);
         if self.is_ordered() {
             let is_allowed = |node: &NodeId| {
                 !self.request.options.require_first_primary
                     || self.scope.list.primaries.first() == Some(node)
             };
-            let others = others.filter(|node| is_allowed(node) && !cx.peers.is_unreachable(node));
+            let others =
+                others.filter(|node| is_allowed(node) && cx.peers.state(node).can_receive());
             return others.cloned().collect();
         }
         let fastest = self.request.context.fastest.as_ref();
@@ -336,7 +337,7 @@ impl<'a> PutPlan<'a> {
 
     /// Whether a node is asked only when there is no other.
     fn is_unlikely(&self, node: &NodeId) -> bool {
-        self.cx.peers.is_down(node) || self.is_full(node)
+        self.cx.peers.state(node) == PeerState::Down || self.is_full(node)
     }
 
     fn is_full(&self, node: &NodeId) -> bool {
@@ -364,8 +365,9 @@ impl<'a> PutPlan<'a> {
     fn check_load(&self, needed: Needed) -> Result<(), PutError> {
         let cx = self.cx;
         let is_busy = |node: &NodeId| cx.peers.load.is_busy(node, cx.now.monotonic);
-        let is_free =
-            |node: &&NodeId| *node == cx.view.me() || (!is_busy(node) && !cx.peers.is_down(node));
+        let is_free = |node: &&NodeId| {
+            *node == cx.view.me() || (!is_busy(node) && cx.peers.state(node) != PeerState::Down)
+        };
         if self.nodes().any(is_busy)
             && self.nodes().filter(is_free).count() < usize::from(needed.answers)
         {
@@ -395,7 +397,7 @@ impl<'a> PutPlan<'a> {
     }
 
     pub fn check_reachable(&self, needed: Needed) -> Result<(), PutError> {
-        self.check_without(needed, |node| self.cx.peers.is_unreachable(node))
+        self.check_without(needed, |node| !self.cx.peers.state(node).can_receive())
     }
 
     /// Whether the other nodes can make the quorum.

@@ -5,20 +5,21 @@
 //! Invariant: the local replica has a write before it is sent to any other, unless it is an offer. It is sent to the nodes that own
 //! the key at that moment.
 
-use super::heavy_keys::HeavyKeys;
-use super::open_offers::OpenOffers;
+use super::key_queues::KeyQueues;
 use super::put_plan::PutPlan;
 use super::relay::{Relays, WaitingPut};
 use crate::causality::dot::Dot;
 use crate::coordinator::put::PutCoordinator;
-use crate::coordinator::put::offering::Basis;
+use crate::coordinator::put::needs::Method;
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{LocalCopy, PutStep};
+use crate::coordinator::put::tokens::progress::Basis;
 use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::PutError;
 use crate::limits::TRANSITION_HOLD_MS;
 use crate::machine::context::ShardContext;
 use crate::machine::message::{Message, ReplicaWrite};
+use crate::machine::requests::tokens::undecided::OpenOffers;
 use crate::names::{NodeId, RequestId};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::Record;
@@ -32,20 +33,20 @@ pub fn read_local(
     id: RequestId,
     put: &mut PutCoordinator,
     record: &mut Option<Record>,
-    heavy_keys: &mut HeavyKeys,
+    queues: &mut KeyQueues,
     recent: &RecentReceipts,
     offers: &OpenOffers,
 ) -> Result<PutStep, StorageError> {
     let key = put.request().key.clone();
-    let role = put.replication().role().clone();
+    let role = put.replication.role().clone();
     let partition = cx.view.partition_of(&key);
     let object = match role {
         ReplicaRole::Home => {
             let own = record.insert(cx.store.record(partition, &key)?);
-            if put.offering.may_build_on_offers && offers.add_undecided(&key, own) {
-                put.offering.basis = Basis::Offered;
-            } else if put.offering.is_ordered && put.request().terms.token.is_some() {
-                put.offering.basis = Basis::Exactly(own.object.clone());
+            if put.tokens.may_build_on_offers && offers.add_undecided(&key, own) {
+                put.tokens.basis = Basis::Offered;
+            } else if put.tokens.is_ordered && put.request().terms.token.is_some() {
+                put.tokens.basis = Basis::Exactly(own.object.clone());
             }
             own.object.clone()
         }
@@ -56,7 +57,7 @@ pub fn read_local(
         .properties(&key)
         .map_or(Cow::Borrowed(&object), |bucket| bucket.with_expiry(&object));
     let bytes = object.size_bytes();
-    heavy_keys.on_read(&key, id, bytes, cx.now.monotonic);
+    queues.on_read(&key, id, bytes, cx.now.monotonic);
     cx.in_flight.on_read(bytes);
     let retained = if put.is_unmerge() {
         cx.store.retained(partition, &key)?
@@ -66,7 +67,15 @@ pub fn read_local(
     let repeats = put
         .writes()
         .filter(|it| cx.backings.of(&it.request).is_some());
-    put.offering.repeats = repeats.map(|write| write.origin.clone()).collect();
+    put.tokens.repeats = repeats.map(|write| write.origin.clone()).collect();
+    let dot = match (put.driver.needs().method, record) {
+        (Method::Value | Method::Unmerge, _) => Dot::UNASSIGNED,
+        (Method::Save | Method::Operations, Some(own)) => cx.store.reserve_dot(own, &object),
+        (Method::Save | Method::Operations, None) => {
+            let own = cx.store.record_at(&role, partition, &key)?;
+            cx.store.reserve_dot(&own, &object)
+        }
+    };
     let local = LocalCopy {
         object: &object,
         retained: &retained,
@@ -74,13 +83,7 @@ pub fn read_local(
         backings: &cx.backings,
         now: cx.now,
     };
-    put.on_local(local, || {
-        let own = match record {
-            Some(own) => own.clone(),
-            None => cx.store.record_at(&role, partition, &key)?,
-        };
-        Ok(cx.store.reserve_dot(&own, &object))
-    })
+    Ok(put.driver.on_local(local, dot))
 }
 
 /// Stores the version locally and replicates it.
@@ -97,10 +100,10 @@ pub fn store(
         return Ok(PutStep::Fail(error));
     }
     let key = &put.request().key;
-    let role = put.replication().role();
+    let role = put.replication.role();
     let partition = cx.view.partition_of(key);
     let record = record.map_or_else(|| cx.store.record_at(role, partition, key), Ok)?;
-    if put.is_outdated(&record.object) {
+    if put.driver.is_outdated(&record.object) {
         return Ok(PutStep::ReadLocal);
     }
     if let Err(error) = put.check_judged(&record.object, &write) {
@@ -124,7 +127,7 @@ pub fn refusal_step(put: &PutCoordinator, error: CoordinateError) -> Result<PutS
     match error {
         CoordinateError::Overtaken => Ok(PutStep::ReadLocal),
         CoordinateError::Storage(error) => Err(error),
-        CoordinateError::MaybeStored(reason) => Ok(put.replication().on_maybe_stored(reason)),
+        CoordinateError::MaybeStored(reason) => Ok(put.replication.on_maybe_stored(reason)),
         error => Ok(PutStep::Fail(PutError::TooLarge(error.to_string()))),
     }
 }
@@ -144,7 +147,7 @@ pub fn resend(
     let partition = cx.view.partition_of(key);
     let object = cx.store.known(partition, key)?;
     // This node's own acknowledgement must stand for a copy in the role in which it counts.
-    if let Err(error) = cx.write_base(put.replication().role(), key, object.clone(), &[]) {
+    if let Err(error) = cx.write_base(put.replication.role(), key, object.clone(), &[]) {
         return Ok(PutStep::Fail(PutError::NotStored(error.to_string())));
     }
     let retained = cx.store.retained(partition, key)?;
@@ -160,7 +163,7 @@ pub fn resend(
 
 /// Sends the stored object to the replicas that have not been asked yet.
 pub fn send_requests(cx: &mut ShardContext, id: RequestId, put: &mut PutCoordinator) {
-    let replicas = put.replication_mut().take_requests();
+    let replicas = put.replication.take_requests();
     send_writes(cx, id, put, replicas);
 }
 
@@ -169,11 +172,11 @@ pub fn obstacle(
     cx: &ShardContext,
     put: &mut PutCoordinator,
 ) -> Result<Option<PutError>, StorageError> {
-    if cx.now.monotonic >= put.deadline() {
+    if cx.now.monotonic >= put.driver.deadline() {
         return Ok(Some(PutError::too_late()));
     }
     let shortage = reroute(cx, put)?;
-    if *put.replication().role() != ReplicaRole::Home && cx.view.has_left() {
+    if *put.replication.role() != ReplicaRole::Home && cx.view.has_left() {
         let why = format!("{} has left the cluster; ask a member", cx.view.me());
         return Ok(Some(PutError::NotStored(why)));
     }
@@ -186,7 +189,7 @@ fn reroute(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutErro
         return Ok(None); // The bucket was removed; the store refuses the write.
     };
     let owners = plan.owners();
-    let replication = put.replication();
+    let replication = &put.replication;
     if replication.owners() == owners {
         return Ok(plan.check_reachable(replication.needed()).err());
     }
@@ -198,7 +201,7 @@ fn reroute(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutErro
     let shortage = plan
         .check_first_primary()
         .and_then(|()| plan.check_reachable(tracker.needed()));
-    put.replication_mut().reroute(tracker, owners);
+    put.replication.reroute(tracker, owners);
     Ok(shortage.err())
 }
 
@@ -212,9 +215,9 @@ pub fn replicate(
 ) {
     cx.in_flight.hold(request_id, stored.object.size_bytes());
     let me = cx.view.me().clone();
-    let deadline = put.deadline();
+    let deadline = put.driver.deadline();
     let properties = cx.view.properties(&put.request().key);
-    let replication = put.replication_mut();
+    let replication = &mut put.replication;
     let ack = replication.ack_of(&me);
     replication.on_stored(stored, cx.wait_round());
     if properties.is_some_and(|known| known.may_be_read_by_fewer(cx.view.placement().nodes())) {
@@ -247,7 +250,7 @@ fn send_to_zones(
     remote: &[Vec<NodeId>],
     relays: &mut Relays,
 ) {
-    let (Some(first), Some(stored)) = (remote.iter().flatten().next(), put.replication().stored())
+    let (Some(first), Some(stored)) = (remote.iter().flatten().next(), put.replication.stored())
     else {
         return;
     };
@@ -255,11 +258,11 @@ fn send_to_zones(
         key: put.request().key.clone(),
         object: stored.object.clone(),
         replaced: stored.replaced.clone(),
-        ack: put.replication().ack_of(first),
+        ack: put.replication.ack_of(first),
         is_new: put.is_new_value(),
     };
-    let zones = put.replication_mut().on_relay_started();
-    let deadline = put.deadline();
+    let zones = put.replication.on_relay_started();
+    let deadline = put.driver.deadline();
     relays.send_to_zones(
         cx,
         write,
@@ -278,7 +281,7 @@ fn send_writes(
     put: &PutCoordinator,
     replicas: impl IntoIterator<Item = ReplicaRequest>,
 ) {
-    let Some(stored) = put.replication().stored() else {
+    let Some(stored) = put.replication.stored() else {
         return;
     };
     for ReplicaRequest { to, hint_for } in replicas {
@@ -292,7 +295,7 @@ fn send_writes(
             key: put.request().key.clone(),
             object: stored.object.clone(),
             replaced: stored.replaced.clone(),
-            ack: put.replication().ack_of(&to),
+            ack: put.replication.ack_of(&to),
             hint_for,
             placement_version: cx.view.placement().precedence_in([partition]),
             is_new: put.is_new_value(),

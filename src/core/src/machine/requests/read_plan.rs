@@ -9,6 +9,7 @@ use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::ReadOptions;
 use crate::health::Ability;
 use crate::machine::context::ShardContext;
+use crate::machine::context::peer_state::PeerState;
 use crate::ring::partition::PartitionId;
 
 /// A read that its bucket allows.
@@ -45,7 +46,7 @@ impl<'a> ReadPlan<'a> {
             .remote
             .iter()
             .flatten()
-            .filter(|node| !cx.peers.is_down(node))
+            .filter(|node| cx.peers.state(node) != PeerState::Down)
             .cloned()
             .collect();
         cx.peers

@@ -8,6 +8,7 @@ use crate::limits::MESSAGE_LIFE_MS_MAX;
 use crate::limits::zones::{RELAY_WAIT_MS, RELAYS_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
+use crate::machine::context::peer_state::PeerState;
 use crate::machine::message::{Message, ReplicaWrite};
 use crate::names::{Millis, NodeId, RequestId};
 use std::collections::{BTreeMap, VecDeque};
@@ -212,13 +213,13 @@ impl Relays {
         for mut nodes in legs {
             nodes.sort_by_key(|node| {
                 (
-                    cx.peers.is_unreachable(node),
+                    !cx.peers.state(node).can_receive(),
                     !cx.can(node, Ability::Store),
-                    cx.peers.is_doubted(node),
+                    cx.peers.state(node).is_doubted(),
                 )
             });
             if let Some(home) = nodes.first().cloned() {
-                nodes.retain(|node| !cx.peers.is_down(node));
+                nodes.retain(|node| cx.peers.state(node) != PeerState::Down);
                 relay.add_leg(home, nodes);
             }
         }

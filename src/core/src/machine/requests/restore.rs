@@ -57,7 +57,7 @@ impl Restores {
             cx.view.properties(key).is_some_and(|bucket| {
                 copy.object
                     .versions()
-                    .any(|(_, version)| version.stamps.is_some() != bucket.edits.is_some())
+                    .any(|(_, version)| version.stamps.is_some() != bucket.merges_edits())
             })
         });
         let sent = if let Some((key, _)) = misfit {
@@ -280,7 +280,7 @@ fn admit(cx: &ShardContext, key: &Key) -> Result<(Replicas, Arc<PreferenceList>)
     };
     let list = cx.view.preference_list(cx.view.partition_of(key), n);
     let mut owners = list.primaries.iter().chain(&list.pending);
-    match owners.find(|node| cx.peers.is_unreachable(node)) {
+    match owners.find(|node| !cx.peers.state(node).can_receive()) {
         Some(node) => Err(RestoreError::Unreachable {
             key: key.clone(),
             node: node.clone(),

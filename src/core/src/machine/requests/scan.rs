@@ -16,7 +16,7 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Millis, NodeId, QuestionNumber, RequestId};
 use crate::reconcile::answer::Answer;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
@@ -148,7 +148,7 @@ impl Scans {
                 }
                 ScanStep::Resolve(question, until) => {
                     id = renew(cx, id, &scan);
-                    cx.ask_guest(id, *question, None, until);
+                    cx.ask_guest((id, QuestionNumber::default()), *question, None, until);
                     break;
                 }
                 ScanStep::End(outcome) => {

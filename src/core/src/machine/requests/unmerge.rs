@@ -1,4 +1,4 @@
-//! Admits the unmerge of one key, which then runs as a write (`coordinator::put::unmerging`).
+//! Admits the unmerge of one key, which then runs as a write (`coordinator::put::decide::unmerge`).
 //!
 //! Runs at the rate of background work (Dynamo 6.5).
 //!
@@ -54,7 +54,7 @@ fn deferral(cx: &mut ShardContext, key: &Key) -> Result<Option<Unmerged>, Unmerg
     if cx
         .view
         .properties(key)
-        .is_some_and(|bucket| bucket.edits.is_some())
+        .is_some_and(|bucket| bucket.merges_edits())
     {
         return Err(Rejection::OperationRefused.error(NO_UNMERGE_OF_EDITS));
     }

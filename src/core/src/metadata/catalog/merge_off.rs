@@ -34,7 +34,7 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bucket::{Policy, ValidatorSight};
+    use crate::bucket::{Policy, ValidatorLevel};
     use crate::limits::FUEL_DEFAULT;
     use crate::metadata::grade::{Grade, Graded};
     use crate::metadata::row::{Fact, PluginFacts, Subject};
@@ -59,7 +59,7 @@ mod tests {
             }),
             fuel: FUEL_DEFAULT,
             is_editor: false,
-            sight: ValidatorSight::Bytes,
+            sight: ValidatorLevel::Bytes,
         };
         let by = NodeId::new("a").unwrap();
         catalog

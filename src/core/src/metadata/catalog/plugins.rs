@@ -5,7 +5,7 @@
 //! Invariant: a plugin that a bucket uses exists, even if a node that did not know of that use removed it.
 
 use super::Catalog;
-use crate::bucket::{Binding, Properties, Scaling, ValidatorSight};
+use crate::bucket::{Binding, Properties, Scaling, ValidatorLevel};
 use crate::limits::{FUEL_DEFAULT, PLUGINS_REMOVED_MAX};
 use crate::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use crate::names::{BucketName, Digest};
@@ -126,7 +126,7 @@ impl Catalog {
             .is_some_and(|facts| facts.is_editor)
     }
 
-    pub fn validator_sight(&self, bucket: &Properties) -> ValidatorSight {
+    pub fn validator_level(&self, bucket: &Properties) -> ValidatorLevel {
         let validator = bucket.validator.as_ref();
         let facts = validator.and_then(|validator| self.plugin(validator.digest));
         facts.map(|facts| facts.sight).unwrap_or_default()

@@ -351,7 +351,7 @@ fn primary_that_lacks_the_validator_passes_writes_on_unless_all_do() {
             let asked = Vec::from_iter(cluster.asked.iter().map(|(node, ..)| node));
             let mut request = PutRequest::new(key, Default::default(), Version::tombstone(0));
             adjust(&mut request);
-            if request.is_ordered() || lacking == 3 {
+            if request.asks_for_order() || lacking == 3 {
                 assert_eq!(asked, [&primaries[coordinator]], "{lacking} via {via}");
             } else {
                 assert!(matches!(asked[..], [only] if primaries[lacking..].contains(only)));

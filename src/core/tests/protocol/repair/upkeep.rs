@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, key, node};
 use rejoin_core::bucket::DataType;
-use rejoin_core::bucket::{Ack, Policy};
+use rejoin_core::bucket::{Ack, BucketKind, Policy};
 use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
@@ -429,7 +429,7 @@ fn one_clock_releases_nothing_and_a_typed_key_waits_for_all() {
         let (mut cluster, owners) = with_absent_owner(&key);
         if is_typed {
             cluster.edit("notes", |bucket| {
-                bucket.data_type = Some(DataType {
+                bucket.kind = BucketKind::Typed(DataType {
                     name: "counter".to_owned(),
                     is_exact: false,
                 })

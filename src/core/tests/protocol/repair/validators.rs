@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, key, node};
 use super::upkeep::cluster;
-use rejoin_core::bucket::{Binding, Policy, ValidatorSight};
+use rejoin_core::bucket::{Binding, Policy, ValidatorLevel};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutError, PutRequest, Rejection, Ttl};
@@ -34,14 +34,14 @@ fn guest(question: &Question) -> Answer {
     }
 }
 
-fn guarded(declared: ValidatorSight) -> Cluster {
+fn guarded(declared: ValidatorLevel) -> Cluster {
     let mut cluster = cluster(&["a", "b", "c"]);
     cluster.guest = Some(guest);
     cluster.edit("notes", |bucket| {
         bucket.policy = Policy::Siblings;
         bucket.merge_on_put = false;
         bucket.validator = Some(Binding::new(Digest([1; 32])));
-        bucket.validator_sight = declared;
+        bucket.validator_level = declared;
     });
     cluster
 }
@@ -70,7 +70,7 @@ fn rejection(outcome: Result<(), PutError>) -> Option<Rejection> {
 
 #[test]
 fn validator_of_writes_moves_to_stored_when_the_last_node_has_upgraded() {
-    let mut cluster = guarded(ValidatorSight::Writes);
+    let mut cluster = guarded(ValidatorLevel::Writes);
     let run = |cluster: &mut Cluster, versions: [u32; 2]| {
         cluster.edit("notes", |bucket| {
             bucket.previous_release = PreviousRelease::new(versions.into_iter());
@@ -91,7 +91,7 @@ fn validator_of_writes_moves_to_stored_when_the_last_node_has_upgraded() {
 
 #[test]
 fn busy_resolver_is_no_conflict() {
-    let mut cluster = guarded(ValidatorSight::Stored);
+    let mut cluster = guarded(ValidatorLevel::Stored);
     cluster.edit("notes", |bucket| {
         bucket.policy = Policy::Resolver(Binding::new(Digest([2; 32])));
         bucket.merge_on_put = true;

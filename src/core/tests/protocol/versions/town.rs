@@ -19,7 +19,7 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::reconcile::verdict::{Verdict, believe};
+use rejoin_core::reconcile::verdict::{Verdict, check_resolution};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::record::MergeLogEntry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +108,7 @@ pub fn again(key: &Key, replaced: &MergeLogEntry, binding: &Binding) -> Version 
         binding: binding.clone(),
         ask: Ask::Resolve(siblings.clone().try_into().expect("several siblings")),
     };
-    match believe(answer(&question), binding, &siblings, 1_000_000) {
+    match check_resolution(answer(&question), binding, &siblings, 1_000_000) {
         Verdict::One { version, fuel } => {
             assert_eq!(
                 replaced.provenance.as_ref().map(|noted| noted.fuel),

@@ -2,7 +2,7 @@
 
 use super::counter::{ActorChoice, CounterType};
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, BucketTable, DataType, Policy, Properties};
+use rejoin_core::bucket::{Binding, BucketKind, BucketTable, DataType, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
@@ -52,7 +52,7 @@ pub fn counter_bucket(is_exact: bool) -> Properties {
     Properties {
         policy: Policy::Resolver(Binding::new(Digest([1; 32]))),
         merge_on_put: true,
-        data_type: Some(DataType {
+        kind: BucketKind::Typed(DataType {
             name: "counter".to_owned(),
             is_exact,
         }),

@@ -7,7 +7,7 @@ use crate::script::{NOTICED_MS, SICKNESSES, Step};
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_sim::service::NODES;
 
 const MOVES: usize = 36;
@@ -17,7 +17,7 @@ pub struct Start {
     pub seed: u64,
     pub setting: Setting,
     pub quorums: Quorums,
-    pub validator: Option<ValidatorSight>,
+    pub validator: Option<ValidatorLevel>,
     pub expires: bool,
 }
 
@@ -49,7 +49,7 @@ pub struct Turn {
 }
 
 pub fn draw(seed: u64) -> (Start, Vec<Move>) {
-    use ValidatorSight::{Bytes, Outcomes, Stored, Writes};
+    use ValidatorLevel::{Bytes, Outcomes, Stored, Writes};
     let rng = &mut ChaCha8Rng::seed_from_u64(seed);
     let resolvers = [
         Resolver::Script,
@@ -66,7 +66,7 @@ pub fn draw(seed: u64) -> (Start, Vec<Move>) {
         seed,
         setting: Setting::draw(
             resolver,
-            validator.is_some_and(ValidatorSight::sees_writes),
+            validator.is_some_and(ValidatorLevel::sees_writes),
             rng,
         ),
         quorums: *[&Quorums::ALL[..], &[Quorums::One, Quorums::Sloppy]]

@@ -13,7 +13,7 @@ use crate::run::Run;
 use crate::script::Step;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rejoin_core::bucket::Policy;
+use rejoin_core::bucket::{BucketKind, Policy};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
@@ -98,11 +98,11 @@ impl Session {
         bucket.merge_on_put = policy != Policy::Siblings;
         bucket.has_built_in_resolver = false;
         bucket.policy = policy;
-        bucket.edits = Some(layout.into());
+        bucket.kind = BucketKind::Edits(layout.into());
         bucket.ttl_ms = start.expires.then_some(TTL_MS);
         bucket.retention.merges = RETAINED_MERGES;
         bucket.validator = start.validator.map(|_| LUCKY.binding.clone());
-        bucket.validator_sight = start.validator.unwrap_or_default();
+        bucket.validator_level = start.validator.unwrap_or_default();
         let accepted = Rc::new(RefCell::new(Vec::new()));
         let noted = Rc::clone(&accepted);
         let guests = move |_: &str, question: &Question| {

@@ -58,7 +58,7 @@ pub async fn read<'a>(
         cursor: start.cursor.clone(),
         keys_max,
         listens: asked.wait_ms > 0,
-        is_viewed: properties.data_type.is_some() && !asked.raw,
+        is_viewed: properties.is_typed() && !asked.raw,
     };
     let page = node
         .shards

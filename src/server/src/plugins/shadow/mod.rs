@@ -16,7 +16,7 @@ use rejoin_core::limits::versions::{
 };
 use rejoin_core::names::{BucketId, BucketName};
 use rejoin_core::reconcile::answer::Answer;
-use rejoin_core::reconcile::field_verdict::believe_in;
+use rejoin_core::reconcile::field_verdict::check_field_resolution;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::UpdateOutcome;
 use rejoin_core::reconcile::verdict::Verdict;
@@ -128,7 +128,7 @@ impl ShadowReport {
             (active, shadow) => {
                 let verdict = |answer, binding| match &question.ask {
                     Ask::Resolve(siblings) => {
-                        believe_in(layout, answer, binding, siblings, value_bytes_max)
+                        check_field_resolution(layout, answer, binding, siblings, value_bytes_max)
                     }
                     _ => viewed(answer),
                 };
@@ -229,7 +229,7 @@ impl Shadows {
         let properties = state.buckets.get(question.key.bucket())?;
         let Shadow { binding, percent } = properties.activation.shadow.clone()?;
         let value_bytes_max = properties.value_bytes_max;
-        let layout = properties.edits.clone();
+        let layout = properties.shared_layout().cloned();
         let bound = properties.policy.resolver()?;
         let mut used = question.binding.clone();
         if let Ask::Apply { .. } = question.ask {

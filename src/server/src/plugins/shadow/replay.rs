@@ -157,7 +157,7 @@ impl Replay {
                     continue; // The other replicas have it.
                 };
                 // The log of a document has the versions that a save has joined, which no resolver sees.
-                let replaced = match self.properties.edits {
+                let replaced = match self.properties.layout() {
                     Some(_) => Vec::new(),
                     None => retained_in(&self.by.store, partition, &key)?,
                 };
@@ -184,7 +184,7 @@ impl Replay {
     }
 
     fn ask(&mut self, key: &Key, mut set: Siblings) {
-        set.are_variants = self.properties.edits.is_some();
+        set.are_variants = self.properties.merges_edits();
         self.sets += 1;
         let question = |binding: &Binding| {
             let mut binding = binding.clone();
@@ -204,7 +204,7 @@ impl Replay {
             said,
             tried.answer,
             bytes_max,
-            self.properties.edits.as_deref(),
+            self.properties.layout(),
         );
     }
 }

@@ -49,7 +49,7 @@ struct PartitionWalk {
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
 pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps, Status> {
     let (name, properties) = known_bucket(node, &request.bucket)?;
-    if properties.edits.is_some() {
+    if properties.merges_edits() {
         return Err(status::invalid(
             Reason::OperationRefused,
             NO_UNMERGE_OF_EDITS,

@@ -8,6 +8,7 @@ use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::limits::{REAP_BATCH_MAX, SLICE_BYTES};
 use crate::machine::context::ShardContext;
+use crate::machine::context::peer_state::PeerState;
 use crate::machine::message::Message;
 use crate::names::{Key, NodeId};
 use crate::repair::inquiry::{AttestStep, TreeQuery};
@@ -103,7 +104,7 @@ impl Collection {
             ProofStep::Clocks => {
                 let reachable = members()
                     .into_iter()
-                    .filter(|node| !cx.peers.is_down(node))
+                    .filter(|node| cx.peers.state(node) != PeerState::Down)
                     .collect();
                 self.ask(reachable, AttestStep::Clock, cx);
             }
@@ -189,7 +190,7 @@ impl Collection {
             for node in owners
                 .primaries
                 .iter()
-                .filter(|node| *node != cx.view.me() && !cx.peers.is_down(node))
+                .filter(|node| *node != cx.view.me() && cx.peers.state(node) != PeerState::Down)
             {
                 cx.outbox.send(node.clone(), message.clone());
                 told.insert(node.clone());

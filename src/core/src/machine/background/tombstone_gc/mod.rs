@@ -13,6 +13,7 @@ use crate::limits::{
     PROOFS_ACTIVE_MAX, REAP_BATCH_ITEMS, REAP_STEPS_SAVED_MAX, WRITES_PER_REAP_STEP,
 };
 use crate::machine::context::ShardContext;
+use crate::machine::context::peer_state::PeerState;
 use crate::names::{Millis, NodeId, RequestId};
 use crate::repair::admission::WorkKind;
 use crate::repair::inquiry::TreeAnswer;
@@ -230,7 +231,10 @@ impl TombstoneGc {
             return;
         }
         let placement = cx.view.placement();
-        let is_any_down = placement.nodes().iter().any(|node| cx.peers.is_down(node));
+        let is_any_down = placement
+            .nodes()
+            .iter()
+            .any(|node| cx.peers.state(node) == PeerState::Down);
         let may_prove = !is_any_down && is_stable(placement);
         self.status.refused += if may_prove { 0 } else { census.own as u64 };
         let proves = (may_prove && (census.own > 0 || census.is_cut_short)).then_some(census.own);

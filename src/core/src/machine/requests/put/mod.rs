@@ -5,19 +5,16 @@
 //!
 //! Invariant: an ordered write reads the local copy and stores its result in one turn of its key.
 
-mod offers;
+mod token_outcomes;
 
 use super::consultation::Consultation;
 use super::forward::{ForwardDedup, Forwards};
-use super::heavy_keys::HeavyKeys;
 use super::held_writes::HeldWrites;
-use super::merge_queue::MergeQueue;
-use super::open_offers::{OfferSubject, OpenOffers};
+use super::key_queues::KeyQueues;
 use super::put_entry::{
-    await_disk, awaits_plugin, doubts_quorum, keep_loaded, other_primaries, route_here,
-    stays_until_sick, uphold_bucket,
+    await_disk, awaits_plugin, doubts_quorum, enforce_bucket_quorums, keep_loaded, other_primaries,
+    route_here, stays_until_sick,
 };
-use super::put_offer::{doubts_deciders, offer};
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
 use super::relay::{RelayReport, Relays};
@@ -25,9 +22,10 @@ use super::yielding::YieldedKeys;
 use crate::causality::object::Object;
 use crate::coordinator::forward::{Forward, ForwardStep, Resort};
 use crate::coordinator::put::PutCoordinator;
-use crate::coordinator::put::offer::RefusalCause;
+use crate::coordinator::put::needs::{TurnNeed, is_ordered};
 use crate::coordinator::put::receipts::RecentReceipts;
-use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute, PutStep};
+use crate::coordinator::put::step::{ClientWrite, PrimariesHeard, PutOrigin, PutRoute, PutStep};
+use crate::coordinator::put::tokens::offer::RefusalCause;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::warning::Warning;
 use crate::limits::writes::KEY_QUEUE_MAX;
@@ -37,7 +35,9 @@ use crate::machine::context::disk_queue::DeferredPut;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
+use crate::machine::requests::tokens::sending::{doubts_deciders, offer};
+use crate::machine::requests::tokens::undecided::{OfferSubject, OpenOffers};
+use crate::names::{ClientId, Key, Millis, NodeId, QuestionNumber, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::replica::disk::waiter::DiskWaiter;
 use std::collections::{BTreeMap, VecDeque};
@@ -48,8 +48,7 @@ type PutOutcome = Result<Box<PutReply>, PutError>;
 #[derive(Debug, Default)]
 pub struct Puts {
     open: BTreeMap<RequestId, Box<PutCoordinator>>,
-    merge_queue: MergeQueue,
-    heavy_keys: HeavyKeys,
+    queues: KeyQueues,
     forwards: Forwards,
     held: HeldWrites,
     offers: OpenOffers,
@@ -69,7 +68,7 @@ impl Puts {
         mut request: PutRequest,
         deadline: Millis,
     ) {
-        uphold_bucket(cx, &mut request);
+        enforce_bucket_quorums(cx, &mut request);
         let origin = PutOrigin::Client(client);
         let plan = match PutPlan::admit(cx, &request) {
             Ok(plan) => plan,
@@ -158,7 +157,7 @@ impl Puts {
         if self.offers.get(id).is_some() && !self.on_offer_answered(cx, id, from, outcome.is_ok()) {
             return;
         }
-        let Some(replication) = self.open.get_mut(&id).map(|put| put.replication_mut()) else {
+        let Some(replication) = self.open.get_mut(&id).map(|put| &mut put.replication) else {
             return self.relays.on_reply(cx, id, from, outcome.is_ok());
         };
         let step = match outcome {
@@ -182,9 +181,9 @@ impl Puts {
         match report {
             RelayReport::Acknowledged(node) => {
                 let zone = cx.view.placement().zone_of(&node).to_owned();
-                self.step(cx, id, |put| put.replication_mut().on_relayed(&zone));
+                self.step(cx, id, |put| put.replication.on_relayed(&zone));
             }
-            RelayReport::Ended => self.step(cx, id, |put| put.replication_mut().on_relay_ended()),
+            RelayReport::Ended => self.step(cx, id, |put| put.replication.on_relay_ended()),
         }
     }
 
@@ -233,9 +232,15 @@ impl Puts {
         }
     }
 
-    pub fn on_answer(&mut self, cx: &mut ShardContext, id: RequestId, answer: Answer) {
+    pub fn on_answer(
+        &mut self,
+        cx: &mut ShardContext,
+        id: RequestId,
+        number: QuestionNumber,
+        answer: Answer,
+    ) {
         let now = cx.now.monotonic;
-        self.step(cx, id, |put| put.on_answer(answer, now));
+        self.step(cx, id, |put| put.driver.on_answer(number, answer, now));
     }
 
     pub fn take_wanted_read(&mut self) -> Option<Consultation> {
@@ -258,20 +263,19 @@ impl Puts {
             Err(error) => return self.step(cx, id, |_| PutStep::Fail(error)),
         };
         if let Err(error) = cx.write_base(
-            put.replication().role(),
+            put.replication.role(),
             &put.request().key,
             found.clone(),
             &[],
         ) {
             self.leave_to_others(cx, id, &error.to_string());
-            return self.advance_merge_queue(cx, id);
+            return self.pass_turn_on(cx, id);
         }
         match read.next {
             Some(next) => self.wanted_reads.push_back(*next),
             None => self.step(cx, id, |put| {
-                put.is_unconfirmed = read.is_unconfirmed;
-                put.heard = read.heard();
-                put.on_replicas(&found)
+                put.driver
+                    .on_replicas(&found, !read.is_unconfirmed, read.heard())
             }),
         }
     }
@@ -281,7 +285,7 @@ impl Puts {
             return;
         }
         if let Some(put) = self.open.get(&id) {
-            cx.on_silence(&put.replication().silent());
+            cx.on_silence(&put.replication.silent());
         }
         let now = cx.now.monotonic;
         self.step(cx, id, |put| put.on_timer(now));
@@ -289,14 +293,14 @@ impl Puts {
 
     /// Whether a put to a heavy key waits for nothing but the next tick.
     pub fn has_heavy_put(&self, cx: &ShardContext) -> bool {
-        cx.in_flight.has_memory() && self.heavy_keys.has_next()
+        cx.in_flight.has_memory() && self.queues.can_give_room()
     }
 
     /// Lets puts to heavy keys go on, as many as one step may.
     pub fn run_heavy_puts(&mut self, cx: &mut ShardContext) {
         while cx.in_flight.has_memory()
             && cx.in_flight.step_bytes() < SHARD_TURN_BYTES
-            && let Some(id) = self.heavy_keys.take_next()
+            && let Some(id) = self.queues.give_room()
         {
             self.step(cx, id, |_| PutStep::ReadLocal);
         }
@@ -305,7 +309,7 @@ impl Puts {
     pub fn waiting_for(&self, peer: &NodeId) -> impl Iterator<Item = RequestId> {
         self.open
             .iter()
-            .filter_map(|(id, put)| put.replication().asks(peer).then_some(*id))
+            .filter_map(|(id, put)| put.replication.asks(peer).then_some(*id))
             .chain(self.offers.awaiting(peer))
     }
 
@@ -314,7 +318,7 @@ impl Puts {
         let own = self.open.iter().map(|(id, put)| {
             let stored = match self.offers.get(*id).map(|offer| &offer.subject) {
                 Some(OfferSubject::Write(offered, _)) => Some(offered),
-                _ => put.replication().stored(),
+                _ => put.replication.stored(),
             };
             (&put.request().key, stored.map(|stored| &stored.object))
         });
@@ -328,7 +332,7 @@ impl Puts {
     /// Opens a put. The caller gives it its first input.
     fn open(&mut self, cx: &mut ShardContext, write: ClientWrite, route: PutRoute) -> RequestId {
         let put = PutCoordinator::start(write, cx.view.me().clone(), route, cx.now.wall_ms);
-        let id = cx.in_flight.open(InFlightKind::Put, put.deadline());
+        let id = cx.in_flight.open(InFlightKind::Put, put.driver.deadline());
         self.open.insert(id, Box::new(put));
         id
     }
@@ -343,7 +347,7 @@ impl Puts {
         if let Some(put) = self.open.get_mut(&id) {
             let step = input(put);
             self.execute(cx, id, step);
-            self.advance_merge_queue(cx, id);
+            self.pass_turn_on(cx, id);
         }
     }
 
@@ -401,7 +405,7 @@ impl Puts {
     }
 
     fn take(&mut self, cx: &mut ShardContext, mut write: ClientWrite, is_last_resort: bool) {
-        uphold_bucket(cx, &mut write.request);
+        enforce_bucket_quorums(cx, &mut write.request);
         let route = self.route(cx, &write, is_last_resort);
         self.coordinate(cx, write, route, is_last_resort);
     }
@@ -414,11 +418,11 @@ impl Puts {
     ) -> Result<PutRoute, PutError> {
         let route = route_here(cx, write, is_last_resort)?;
         if !is_last_resort {
-            let is_ordered = write.request.is_ordered() || route.properties.has_one_state();
+            let is_ordered = is_ordered(&write.request, &route.properties);
             self.yielded.check(cx, write, is_ordered, || {
                 let mut open = self.open.values();
                 open.any(|put| {
-                    put.request().key == write.request.key && !put.replication().is_answered()
+                    put.request().key == write.request.key && !put.replication.is_answered()
                 })
             })?;
         }
@@ -460,24 +464,25 @@ impl Puts {
         write.request.terms.previous_release = route.properties.previous_release;
         if let Some(write) = self.join_queue(cx, write) {
             let id = self.open(cx, write, route);
-            self.step(cx, id, PutCoordinator::begin);
+            let now = cx.now.monotonic;
+            self.step(cx, id, |put| put.begin(now));
         }
     }
 
     /// Adds an operation to the batch at the end of its key's queue, or refuses an ordered write if that queue is full. Otherwise
     /// returns the write.
     fn join_queue(&mut self, cx: &mut ShardContext, mut write: ClientWrite) -> Option<ClientWrite> {
-        let Some((last, length)) = self.merge_queue.last(&write.request.key) else {
+        let Some((last, length)) = self.queues.last(&write.request.key) else {
             return Some(write);
         };
         if let Some(put) = self.open.get_mut(&last) {
-            let Some(refused) = put.try_join(write) else {
+            let Some(refused) = put.driver.try_join(write) else {
                 cx.in_flight.set_timer(last, put.wakes_at());
                 return None;
             };
             write = refused;
         }
-        if length >= KEY_QUEUE_MAX && write.request.is_ordered() {
+        if length >= KEY_QUEUE_MAX && write.request.asks_for_order() {
             let limit = KEY_QUEUE_MAX;
             reply(cx, write.origin, Err(PutError::Overloaded { limit }));
             return None;
@@ -519,7 +524,7 @@ impl Puts {
         let mut record = None;
         while let Some(put) = self.open.get_mut(&id) {
             send_requests(cx, id, put);
-            let failures = put.take_failures();
+            let failures = std::mem::take(&mut put.driver.failures);
             if !failures.is_empty() {
                 for (write, error) in failures {
                     self.refuse(cx, write, error);
@@ -529,20 +534,24 @@ impl Puts {
             let has_token = put.request().terms.token.is_some();
             if let Some(rest) = put.take_overflow() {
                 let next = cx.in_flight.open(InFlightKind::Put, rest.wakes_at());
-                self.merge_queue.enter_next(&rest.request().key, next);
+                self.queues.take_next_turn(&rest.request().key, next);
                 keep_loaded(cx, next, &rest);
                 self.open.insert(next, Box::new(rest));
                 continue;
             }
             let next = match step {
-                PutStep::Wait if !put.replication().is_over() => {
+                PutStep::Wait if !put.replication.is_over() => {
                     keep_loaded(cx, id, put);
                     return cx.in_flight.set_timer(id, put.wakes_at());
                 }
                 PutStep::Wait | PutStep::Close => return self.finish(cx, id),
-                PutStep::Ask(question) => {
-                    let deadline = put.on_asked(now, &question);
-                    cx.ask_guest(id, *question, put.sender(), deadline);
+                PutStep::Ask {
+                    number,
+                    question,
+                    sender,
+                    until,
+                } => {
+                    cx.ask_guest((id, number), *question, sender, until);
                     Ok(PutStep::Wait)
                 }
                 PutStep::ReadReplicas(purpose) => match Consultation::plan(cx, id, put, purpose) {
@@ -550,36 +559,30 @@ impl Puts {
                         self.wanted_reads.push_back(read);
                         Ok(PutStep::Wait)
                     }
-                    None => Ok(put.on_replicas(&Object::default())),
+                    None => {
+                        let is_confirmed = !put.driver.is_unconfirmed();
+                        Ok(put.driver.on_replicas(
+                            &Object::default(),
+                            is_confirmed,
+                            PrimariesHeard::Few,
+                        ))
+                    }
                 },
-                // One that has the key's turn must not wait for a put that is queued behind it.
-                PutStep::ReadLocal
-                    if put.is_reading_local()
-                        && !self.merge_queue.has_turn(id)
-                        && !self.heavy_keys.enter(&put.request().key, id, now) =>
-                {
-                    Ok(PutStep::Wait)
-                }
-                PutStep::ReadLocal
-                    if put.needs_turn() && !self.merge_queue.enter(&put.request().key, id) =>
-                {
-                    put.on_line(now);
-                    Ok(PutStep::Wait)
-                }
+                PutStep::ReadLocal if !has_key(&mut self.queues, id, put, now) => Ok(PutStep::Wait),
                 PutStep::ReadLocal | PutStep::Store(_)
                     if self.offers.holds_up(put, &cx.backings) =>
                 {
                     self.park(cx, id, step);
                     Ok(PutStep::Wait)
                 }
-                PutStep::ReadLocal => match put.on_turn() {
+                PutStep::ReadLocal => match put.driver.take_due_read() {
                     Some(step) => Ok(step),
                     None => read_local(
                         cx,
                         id,
                         put,
                         &mut record,
-                        &mut self.heavy_keys,
+                        &mut self.queues,
                         &self.receipts,
                         &self.offers,
                     ),
@@ -599,21 +602,13 @@ impl Puts {
                 PutStep::Resend(dot) => resend(cx, id, put, dot, &mut self.relays),
                 PutStep::Answer => Ok(answer(cx, id, put, None)),
                 PutStep::StartOver => {
-                    for write in self
-                        .close(cx, id)
-                        .into_iter()
-                        .flat_map(|it| it.into_writes())
-                    {
+                    for write in self.take_writes(cx, id) {
                         self.start_over(cx, write, RefusalCause::Outdated);
                     }
                     return;
                 }
                 PutStep::Fail(error) if has_token && error.is_verdict() => {
-                    for write in self
-                        .close(cx, id)
-                        .into_iter()
-                        .flat_map(|it| it.into_writes())
-                    {
+                    for write in self.take_writes(cx, id) {
                         self.refuse(cx, write, error.clone());
                     }
                     return;
@@ -628,12 +623,16 @@ impl Puts {
     }
 
     /// Passes the turn of a key on, once this put does not need it any more.
-    fn advance_merge_queue(&mut self, cx: &mut ShardContext, mut id: RequestId) {
+    fn pass_turn_on(&mut self, cx: &mut ShardContext, mut id: RequestId) {
         while !self.open.get(&id).is_some_and(|put| put.holds_turn())
-            && let Some(next) = self.merge_queue.leave(id)
+            && let Some(next) = self.queues.end_turn(id)
         {
-            // A put that has waited too long has ended, or has stored its value unmerged (law 2).
-            if self.open.get(&next).is_some_and(|put| put.is_in_line()) {
+            // A put that has waited too long has ended, or has stored its value unmerged (invariant 2).
+            if self
+                .open
+                .get(&next)
+                .is_some_and(|put| put.driver.is_queued())
+            {
                 self.execute(cx, next, PutStep::ReadLocal);
             }
             id = next;
@@ -645,17 +644,17 @@ impl Puts {
         let Some(put) = self.close(cx, id) else {
             return;
         };
-        let Some(stored) = put.replication().stored() else {
+        let Some(stored) = put.replication.stored() else {
             return;
         };
-        for home in put.replication().missing() {
+        for home in put.replication.missing() {
             if home != *cx.view.me() {
                 cx.keep_missed_write(home, &put.request().key, &stored.object, &stored.replaced);
             }
         }
     }
 
-    /// This node cannot store the put, and has stored nothing. Another node may (law 2).
+    /// This node cannot store the put, and has stored nothing. Another node may (invariant 2).
     fn leave_to_others(&mut self, cx: &mut ShardContext, id: RequestId, failure: &str) {
         let Some(put) = self.close(cx, id) else {
             return;
@@ -679,13 +678,33 @@ impl Puts {
         }
     }
 
+    /// Ends a put that has stored nothing.
+    fn take_writes(&mut self, cx: &mut ShardContext, id: RequestId) -> Vec<ClientWrite> {
+        let put = self.close(cx, id);
+        Vec::from_iter(put.into_iter().flat_map(|put| put.into_writes()))
+    }
+
     fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<PutCoordinator>> {
         let put = self.open.remove(&id)?;
         cx.in_flight.close(id);
         cx.store.disk_mut().release(&DiskWaiter::Put(id));
-        self.heavy_keys.leave(&put.request().key, id);
+        self.queues.leave_room(&put.request().key, id);
         Some(put)
     }
+}
+
+/// Returns whether the put may read its key now. If not, it is queued.
+fn has_key(queues: &mut KeyQueues, id: RequestId, put: &mut PutCoordinator, now: Millis) -> bool {
+    let key = &put.driver.first().request.key;
+    // One that has the key's turn must not wait for a put that is queued behind it.
+    if put.driver.is_reading_local() && !queues.has_turn(id) && !queues.take_room(key, id, now) {
+        return false;
+    }
+    let has_turn = put.driver.needs().turn == TurnNeed::None || queues.take_turn(key, id);
+    if !has_turn {
+        put.driver.on_queued(now);
+    }
+    has_turn
 }
 
 /// Reports the outcome. A put that was stored then waits a little for the remaining replicas.
@@ -695,7 +714,11 @@ fn answer(
     put: &mut PutCoordinator,
     error: Option<PutError>,
 ) -> PutStep {
-    if let Some((client, outcome)) = put.unmerged().filter(|_| error.is_none()) {
+    if let (PutOrigin::Unmerge { client, .. }, Some(outcome), None) = (
+        put.driver.first().origin.clone(),
+        put.driver.unmerged.take(),
+        &error,
+    ) {
         let outcome = Ok(outcome);
         cx.outbox.push(Effect::ReplyUnmerge { client, outcome });
     }
@@ -703,20 +726,20 @@ fn answer(
         if let Ok(reply) = &mut outcome {
             reply
                 .warnings
-                .extend(put.is_unconfirmed.then_some(Warning::Unconfirmed));
-            reply.is_replayed &= !put.offering.repeats.contains(&origin);
-            reply.is_token_stale = put.offering.is_token_stale;
+                .extend(put.driver.is_unconfirmed().then_some(Warning::Unconfirmed));
+            reply.is_replayed &= !put.tokens.repeats.contains(&origin);
+            reply.is_token_stale = put.tokens.is_token_stale;
         }
         cx.activity.put_warnings += outcome
             .as_ref()
             .map_or(0, |reply| reply.warnings.len() as u64);
         reply(cx, origin, outcome);
     }
-    if put.replication().stored().is_none() {
+    if put.replication.stored().is_none() {
         return PutStep::Close;
     }
     let closes_at = cx.now.monotonic.after(PUT_STRAGGLERS_MS);
-    put.replication_mut().on_replied(closes_at);
+    put.replication.on_replied(closes_at);
     cx.in_flight.on_answered(id);
     PutStep::Wait
 }

@@ -3,7 +3,7 @@
 use super::{Desk, Held, Outcome, rejection};
 use crate::repair::cluster::key;
 use crate::repair::upkeep::store;
-use rejoin_core::bucket::Properties;
+use rejoin_core::bucket::{BucketKind, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::object::Object;
 use rejoin_core::codec::{Reader, Writer};
@@ -95,8 +95,9 @@ fn large_rivals_are_bounded_by_their_work() {
 #[test]
 fn values_that_have_lost_are_bounded_across_fields() {
     let (mut desk, first) = list();
-    desk.cluster
-        .edit("notes", |bucket| bucket.edits = Some(Layout::Latest.into()));
+    desk.cluster.edit("notes", |bucket| {
+        bucket.kind = BucketKind::Edits(Layout::Latest.into())
+    });
     // Each field gets a large value, and then a small one.
     assert_full_after(
         2 * (STAMPS_BYTES_FULL / LARGE_BYTES) + 1,
@@ -208,7 +209,7 @@ fn row_with_too_long_a_layout_is_not_read() {
     for bytes in [LAYOUT_BYTES_MAX - 100, LAYOUT_BYTES_MAX] {
         let layout = json!({ "fields": { text(0, bytes): "set" } }).to_string();
         let bucket = Properties {
-            edits: Some(Layout::parse(layout.as_bytes()).unwrap().into()),
+            kind: BucketKind::Edits(Layout::parse(layout.as_bytes()).unwrap().into()),
             ..Properties::default()
         };
         let mut row = Writer::with_capacity(bytes);

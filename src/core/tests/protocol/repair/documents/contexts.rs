@@ -1,7 +1,7 @@
 //! What a writer can do with a context that does not cover the whole key.
 
 use super::{DAY_MS, Desk, Held, rejection};
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{PutError, Rejection, WriteKind};
@@ -102,7 +102,7 @@ fn named_defaults_of_an_added_object_replace_no_value() {
 #[test]
 fn validator_sees_what_a_delete_leaves() {
     let mut desk = Desk::new(json!({ "owner": "anna" }));
-    desk.guard(ValidatorSight::Outcomes);
+    desk.guard(ValidatorLevel::Outcomes);
     let first = desk.get();
     desk.save(&Held::default(), json!({ "jam": 1 })).unwrap();
     desk.delete(first.context).unwrap();

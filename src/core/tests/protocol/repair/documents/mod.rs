@@ -7,7 +7,7 @@ mod retirement;
 
 use super::cluster::{Cluster, key, node};
 use super::upkeep::{HORIZON_MS, cluster};
-use rejoin_core::bucket::{Binding, ValidatorSight};
+use rejoin_core::bucket::{Binding, BucketKind, ValidatorLevel};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::document;
 use rejoin_core::causality::object::Object;
@@ -45,7 +45,9 @@ struct Held {
 impl Desk {
     fn new(first: Value) -> Self {
         let mut cluster = cluster(&["a", "b", "c", "d"]);
-        cluster.edit("notes", |bucket| bucket.edits = Some(Layout::Auto.into()));
+        cluster.edit("notes", |bucket| {
+            bucket.kind = BucketKind::Edits(Layout::Auto.into())
+        });
         let key = key("notes", "k");
         let primaries = cluster.primaries(&key);
         let mut others = cluster.ids();
@@ -66,14 +68,14 @@ impl Desk {
     }
 
     /// Binds a validator that accepts everything.
-    fn guard(&mut self, sight: ValidatorSight) {
+    fn guard(&mut self, sight: ValidatorLevel) {
         self.cluster.guest = Some(|_| Answer::Judged {
             judgement: Judgement::Accepted,
             fuel: 1,
         });
         self.cluster.edit("notes", |bucket| {
             bucket.validator = Some(Binding::new(Digest([1; 32])));
-            bucket.validator_sight = sight;
+            bucket.validator_level = sight;
         });
     }
 

@@ -2,20 +2,20 @@
 
 use super::{DAY_MS, Desk, Held, rejection};
 use crate::repair::cluster::node;
-use rejoin_core::bucket::ValidatorSight;
+use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutError, Rejection};
 use rejoin_core::limits::edits::{HOPELESS_DEFERRAL_MS, HOPELESS_DEFERRALS_MAX};
 use serde_json::json;
 
-const LEVELS: [Option<ValidatorSight>; 3] = [
+const LEVELS: [Option<ValidatorLevel>; 3] = [
     None,
-    Some(ValidatorSight::Writes),
-    Some(ValidatorSight::Stored),
+    Some(ValidatorLevel::Writes),
+    Some(ValidatorLevel::Stored),
 ];
 
-fn list(level: Option<ValidatorSight>) -> Desk {
+fn list(level: Option<ValidatorLevel>) -> Desk {
     let mut desk = Desk::new(json!({ "milk": 1, "eggs": 1, "count": "none" }));
     if let Some(level) = level {
         desk.guard(level);
@@ -173,7 +173,7 @@ fn removal_holds_although_only_a_hint_has_its_target() {
 
 #[test]
 fn guarded_save_fails_instead_of_being_deferred() {
-    let mut desk = list(Some(ValidatorSight::Writes));
+    let mut desk = list(Some(ValidatorLevel::Writes));
     let held = desk.save_apart(2, json!({ "jam": 1 }));
     assert!(matches!(
         desk.save(&held, json!({ "jam": null })),

@@ -3,16 +3,18 @@
 //! Invariant: whenever a key's last offer ends, the puts that wait for it go on in the same step.
 
 use super::{Puts, answer, reply};
-use crate::coordinator::put::ballot::BallotState;
-use crate::coordinator::put::offer::{OfferRefusal, RefusalCause};
-use crate::coordinator::put::offering::Holdup;
 use crate::coordinator::put::step::{ClientWrite, PutStep};
+use crate::coordinator::put::tokens::ballot::BallotState;
+use crate::coordinator::put::tokens::offer::{OfferRefusal, RefusalCause};
+use crate::coordinator::put::tokens::progress::Holdup;
 use crate::coordinator::request::{PutError, UnknownCause};
 use crate::limits::tokens::{OFFER_PROBE_MS, OFFER_TRIES_MAX};
 use crate::machine::context::ShardContext;
-use crate::machine::requests::open_offers::{OfferSubject, may_overtake};
-use crate::machine::requests::put_offer::{commit, offer_refusal, send_offer, store_accepted};
 use crate::machine::requests::put_plan::PutPlan;
+use crate::machine::requests::tokens::sending::{
+    commit, offer_refusal, send_offer, store_accepted,
+};
+use crate::machine::requests::tokens::undecided::{OfferSubject, may_overtake};
 use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::replica::disk::waiter::DiskWaiter;
 use crate::replica::layout::ReplicaRole;
@@ -38,8 +40,8 @@ impl Puts {
         }
         let Some(offer) = self.offers.get_mut(id) else {
             return self.step(cx, id, |put| {
-                put.offering.is_token_stale |= refusal.cause == RefusalCause::NotNamed;
-                put.replication_mut().on_offer_refused(from);
+                put.tokens.is_token_stale |= refusal.cause == RefusalCause::NotNamed;
+                put.replication.on_offer_refused(from);
                 PutStep::Wait
             });
         };
@@ -97,7 +99,7 @@ impl Puts {
             self.give_up(cx, id, UnknownCause::Deadline);
             return true;
         };
-        let Some(holdup) = put.offering.holdup else {
+        let Some(holdup) = put.tokens.holdup else {
             return false;
         };
         let error = match holdup {
@@ -105,11 +107,12 @@ impl Puts {
             Holdup::Parked(_) => PutError::too_late(),
         };
         let key = put.request().key.clone();
-        if put.outlives(now, &error) {
+        if now < put.driver.deadline() {
+            put.driver.expire(now, || error.clone());
             if let Some(offer) = self.offers.get(id) {
                 // A decider that has answered something else since the offer would never be doubted.
                 offer.ballot.awaited().for_each(|node| cx.probe(node));
-                put.offering.holdup = Some(Holdup::Offered(now.after(OFFER_PROBE_MS)));
+                put.tokens.holdup = Some(Holdup::Offered(now.after(OFFER_PROBE_MS)));
             }
             self.step(cx, id, |_| PutStep::Wait);
             self.unpark(
@@ -133,11 +136,11 @@ impl Puts {
             unreachable!("a put that has offered its write is open");
         };
         offer.orphan_of = Some(Box::new(put.request().clone()));
-        self.heavy_keys.leave(&offer.key, id);
+        self.queues.leave_room(&offer.key, id);
         answer(cx, id, &mut put, Some(error));
         let until = cx.now.monotonic.after(cx.view.settings().suspect_ms);
         cx.in_flight.set_timer(id, until);
-        self.advance_merge_queue(cx, id);
+        self.pass_turn_on(cx, id);
     }
 
     /// Has a put take this step when the offers of its key have ended.
@@ -152,13 +155,14 @@ impl Puts {
         } else {
             Millis(u64::MAX)
         };
-        put.offering.holdup = Some(Holdup::Parked(until));
+        put.tokens.holdup = Some(Holdup::Parked(until));
         // What rests on a reserved dot is outdated by then, and a batch may lose members meanwhile.
         let step = match step {
             PutStep::Store(write) if write.reserved.is_some() => PutStep::ReadLocal,
             step => step,
         };
-        self.offers.park(&put.request().key, id, step);
+        self.offers.on_parked(&put.request().key);
+        self.queues.await_offers(&put.request().key, id, step);
     }
 
     /// Tells a client of an error, if need be after its token has been spent on it.
@@ -247,10 +251,7 @@ impl Puts {
                     if offer.orphan_of.is_some() {
                         close_alone(cx, id);
                     }
-                    let own = self
-                        .close(cx, id)
-                        .into_iter()
-                        .flat_map(|it| it.into_writes());
+                    let own = self.take_writes(cx, id).into_iter();
                     writes.extend(own.map(|write| (write, cause)));
                 }
             }
@@ -260,7 +261,7 @@ impl Puts {
             self.start_over(cx, write, cause);
         }
         for id in ids {
-            self.advance_merge_queue(cx, id);
+            self.pass_turn_on(cx, id);
         }
     }
 
@@ -291,16 +292,18 @@ impl Puts {
     fn undermine(&mut self, key: &Key) {
         self.offers.close_line(key);
         let puts = self.open.values_mut();
-        for put in puts.filter(|put| put.offering.may_build_on_offers && put.request().key == *key)
-        {
-            put.offering.undermine();
+        for put in puts.filter(|put| put.tokens.may_build_on_offers && put.request().key == *key) {
+            put.tokens.undermine();
         }
     }
 
     fn unpark(&mut self, cx: &mut ShardContext, key: &Key, is_stuck: bool) {
-        for (id, step) in self.offers.take_parked(key, is_stuck) {
+        if !self.offers.release_parked(key, is_stuck) {
+            return;
+        }
+        for (id, step) in self.queues.after_offers(key) {
             self.step(cx, id, |put| {
-                put.offering.holdup = None;
+                put.tokens.holdup = None;
                 step
             });
         }

@@ -4,10 +4,10 @@
 //!
 //! Invariant: a decider that refuses a round of an offer has not stored it, and never will, unless the refusal's object shows otherwise.
 
-use super::answers::FirstAnswer;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::coordinator::put::answers::FirstAnswer;
 use crate::coordinator::request::PutRequest;
 use crate::coordinator::token::{DECIDERS, TokenId};
 use crate::limits::resolving::UPDATES_PER_CALL_MAX;
@@ -206,21 +206,16 @@ mod tests {
     use super::*;
     use crate::causality::dot::{ActorSource, Incarnation};
     use crate::causality::version::Version;
-    use crate::coordinator::put::answers::OwnAnswer;
 
     #[test]
     fn offer_and_refusal_survive_their_bytes_and_no_shorter_ones_are_read() {
-        let answer = OwnAnswer {
-            view: Some(Version::value("5", 9)),
-            changed: Some(true),
-            is_current: true,
-        };
+        let answer = FirstAnswer::new(&Version::value("5", 9), true);
         let actor = ActorSource::new(Incarnation(3)).fresh();
         let claim = TokenClaim {
             id: TokenId { at_ms: 1, hash: 2 },
             content: u32::MAX,
             dot: Some(Dot { actor, counter: 4 }),
-            answer: answer.kept().map(Box::new),
+            answer: answer.map(Box::new),
         };
         let offer = Offer {
             deciders: [5, 6, 7],

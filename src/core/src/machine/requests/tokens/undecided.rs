@@ -1,4 +1,4 @@
-//! The offers of a shard that are not decided yet, and the puts that wait for them (`docs/design-tokens.md`).
+//! The offers of a shard that are not decided yet (`docs/design-tokens.md`).
 //!
 //! A key's offers form a line. Each holds the writes of those before it, so that a hot key needs no round trip for each write.
 //! Sends and stores nothing.
@@ -8,10 +8,10 @@
 use crate::causality::object::Object;
 use crate::causality::trail::RequestTag;
 use crate::coordinator::put::PutCoordinator;
-use crate::coordinator::put::backings::Backings;
-use crate::coordinator::put::ballot::Ballot;
-use crate::coordinator::put::offer::Offer;
-use crate::coordinator::put::step::{ClientWrite, PutStep};
+use crate::coordinator::put::step::ClientWrite;
+use crate::coordinator::put::tokens::backings::Backings;
+use crate::coordinator::put::tokens::ballot::Ballot;
+use crate::coordinator::put::tokens::offer::Offer;
 use crate::coordinator::request::{PutError, PutRequest};
 use crate::names::{Key, NodeId, RequestId};
 use crate::replica::record::Record;
@@ -49,7 +49,8 @@ struct OfferLine {
     is_closed: bool,
     /// They have taken so long that writes without a token go on beside them.
     is_stuck: bool,
-    parked: Vec<(RequestId, PutStep)>,
+    /// Writes wait for them in the key's queue.
+    has_parked: bool,
 }
 
 impl OpenOffers {
@@ -86,16 +87,16 @@ impl OpenOffers {
         let Some(line) = self.lines.get(&put.request().key) else {
             return false;
         };
-        if put.offering.may_build_on_offers {
-            line.is_closed || !line.parked.is_empty() || backings.of(put.request()).is_some()
+        if put.tokens.may_build_on_offers {
+            line.is_closed || line.has_parked || backings.of(put.request()).is_some()
         } else {
             !(line.is_stuck && may_overtake(put))
         }
     }
 
-    pub fn park(&mut self, key: &Key, id: RequestId, step: PutStep) {
+    pub fn on_parked(&mut self, key: &Key) {
         if let Some(line) = self.lines.get_mut(key) {
-            line.parked.push((id, step));
+            line.has_parked = true;
         }
     }
 
@@ -156,29 +157,27 @@ impl OpenOffers {
         let offer = self.open.remove(&id)?;
         if let Some(line) = self.lines.get_mut(&offer.key) {
             line.offers.retain(|other| *other != id);
-            if line.offers.is_empty() && line.parked.is_empty() {
+            if line.offers.is_empty() && !line.has_parked {
                 self.lines.remove(&offer.key);
             }
         }
         Some(offer)
     }
 
-    /// The puts that wait for a key, if its offers have ended or `is_stuck`. Those that still have to wait are to be parked again.
-    pub fn take_parked(&mut self, key: &Key, is_stuck: bool) -> Vec<(RequestId, PutStep)> {
+    /// Whether the puts that wait for a key go on: if its offers have ended, or `is_stuck`. Those that still have to wait park again.
+    pub fn release_parked(&mut self, key: &Key, is_stuck: bool) -> bool {
         match self.lines.get_mut(key) {
-            Some(line) if line.offers.is_empty() => {
-                self.lines.remove(key).unwrap_or_default().parked
-            }
+            Some(line) if line.offers.is_empty() => self.lines.remove(key).is_some(),
             Some(line) if is_stuck => {
                 line.is_stuck = true;
-                std::mem::take(&mut line.parked)
+                std::mem::take(&mut line.has_parked)
             }
-            _ => Vec::new(),
+            _ => false,
         }
     }
 }
 
-/// A write that needs no peer's consent must not wait for a silent one (law 2).
+/// A write that needs no peer's consent must not wait for a silent one (invariant 2).
 pub fn may_overtake(put: &PutCoordinator) -> bool {
     put.request().terms.token.is_none() && !put.request().is_guarded()
 }

@@ -12,7 +12,7 @@ use crate::causality::stamps::Stamps;
 use crate::causality::trail::Trail;
 use crate::causality::version::{Content, Version};
 use crate::coordinator::condition::WriteCondition;
-use crate::coordinator::put::outcome::conflict;
+use crate::coordinator::put::decide::verdicts::conflict;
 use crate::coordinator::put::step::PrimariesHeard;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::warning::Warning;

@@ -4,7 +4,7 @@
 
 /// The extra `validates` of a plugin, as its row records it. The numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ValidatorSight {
+pub enum ValidatorLevel {
     /// It declares nothing. Like `Views`, but in a typed bucket it reads the state.
     #[default]
     Bytes = 0,
@@ -17,7 +17,7 @@ pub enum ValidatorSight {
     Stored = 4,
 }
 
-impl ValidatorSight {
+impl ValidatorLevel {
     /// Whether its level is `stored`.
     pub fn sees_writes(self) -> bool {
         !matches!(self, Self::Bytes | Self::Views)

@@ -2,13 +2,15 @@
 //!
 //! Invariant: only a write whose outcome depends on no other may build on one that is not decided.
 
-use super::step::{ClientWrite, PutOrigin};
 use crate::bucket::Properties;
 use crate::causality::object::Object;
+use crate::coordinator::put::needs::is_ordered;
+use crate::coordinator::put::step::PutOrigin;
+use crate::coordinator::request::PutRequest;
 use crate::names::Millis;
 
 #[derive(Debug, Clone)]
-pub struct Offering {
+pub struct TokenProgress {
     pub holdup: Option<Holdup>,
     /// It takes turns with the key's other ordered writes.
     pub is_ordered: bool,
@@ -40,10 +42,9 @@ pub enum Basis {
     Undermined,
 }
 
-impl Offering {
-    pub(super) fn new(write: &ClientWrite, properties: &Properties) -> Self {
-        let request = &write.request;
-        let is_ordered = request.is_ordered() || properties.has_one_state();
+impl TokenProgress {
+    pub(in crate::coordinator::put) fn new(request: &PutRequest, properties: &Properties) -> Self {
+        let is_ordered = is_ordered(request, properties);
         Self {
             holdup: None,
             is_ordered,

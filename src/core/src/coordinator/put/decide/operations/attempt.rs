@@ -1,6 +1,6 @@
 //! One try at applying operations to the local copy of a key: who writes them, and what is stored for the result.
 //!
-//! Pure bookkeeping for `operations`; asks no guest and stores nothing.
+//! It asks no guest, and stores nothing.
 //!
 //! Invariant: the new version covers exactly the versions that were read, and holds all the live ones.
 
@@ -19,9 +19,7 @@ use crate::limits::resolving::UPDATES_PER_CALL_MAX;
 use crate::limits::writes::{CHECKPOINT_SPACING_MS_MIN, EXACT_VALUE_PARTS, REMOVAL_RESERVE_BYTES};
 use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::question::{Ask, Question, canonical_siblings};
-use crate::reconcile::update::{
-    StateView, Update, UpdateWriter, WantedView, exact_actor, updates_per_call,
-};
+use crate::reconcile::update::{StateView, Update, UpdateWriter, WantedView, exact_actor};
 use crate::reconcile::verdict::merged_version;
 use crate::replica::store::PendingWrite;
 use bytes::Bytes;
@@ -37,19 +35,14 @@ pub struct ApplyAttempt {
 }
 
 impl ApplyAttempt {
-    pub fn new(base: &Object, dot: Dot, wall_ms: u64) -> Self {
+    pub fn new(base: Object, dot: Dot, wall_ms: u64) -> Self {
         Self {
-            siblings: canonical_siblings(base, wall_ms),
-            base: base.clone(),
+            siblings: canonical_siblings(&base, wall_ms),
+            writer: PluginWriter::choose(&base, dot, wall_ms),
+            base,
             dot,
-            writer: PluginWriter::choose(base, dot, wall_ms),
             wall_ms,
         }
-    }
-
-    /// How many operations one call should apply to a state of this size.
-    pub fn capacity(&self) -> usize {
-        updates_per_call(&self.siblings)
     }
 
     /// The live values that were read, in canonical order.

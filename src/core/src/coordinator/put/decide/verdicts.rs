@@ -1,59 +1,39 @@
 //! What the verdicts of a validator and of a data type mean for a write (Dynamo 4.4).
 //!
-//! They judge what a client writes and what a merge made of it, here at the coordinator and nowhere else (law 10).
+//! They judge what a client writes and what a merge made of it, here at the coordinator and nowhere else (invariant 10).
 //!
 //! Invariant: without a usable verdict nothing is stored, unless the bucket's validator is in warn mode.
 
-use super::step::PutStep;
-use crate::bucket::{Binding, ValidatorMode};
-use crate::causality::version::Version;
-use crate::coordinator::request::{PutError, Rejection};
+use super::guests::Guests;
+use crate::bucket::{Properties, ValidatorMode};
+use crate::causality::context::Context;
+use crate::causality::object::Object;
+use crate::coordinator::request::{PutError, PutRequest, Rejection, Resolved};
 use crate::coordinator::warning::Warning;
-use crate::limits::writes::PUT_STATE_BYTES_MAX;
-use crate::names::Key;
-use crate::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution, shown};
-use crate::reconcile::question::{Ask, Question};
-use crate::reconcile::update::UpdateOutcome;
+use crate::reconcile::answer::{Answer, GuestFailure, Judgement, shown};
+use crate::reconcile::update::{TypeRefusal, UpdateOutcome};
+use crate::replica::store::PendingWrite;
 
-/// Asks a validator about a version.
-pub fn validate(key: &Key, validator: &Binding, version: &Version) -> PutStep {
-    PutStep::Ask(Box::new(Question {
-        key: key.clone(),
-        binding: validator.clone(),
-        ask: Ask::Validate(version.clone()),
-    }))
-}
-
-/// A validator's refusal is an error, unless the bucket only warns of it.
-pub fn weigh(answer: Answer, mode: ValidatorMode) -> Result<Option<Warning>, PutError> {
-    let error = match answer {
-        Answer::Judged { judgement, .. } => match judgement {
-            Judgement::Accepted => return Ok(None),
-            Judgement::Refused { code, message } => PutError::Refused {
-                code: shown(&code),
-                message: shown(&message),
-            },
-        },
-        Answer::Failed(failure) => unvalidated(&failure),
-        _ => PutError::Unvalidated("a resolver answered instead".to_owned()),
-    };
-    enforce(error, mode).map(Some)
-}
-
-/// The same for any reason to refuse a write on the validator's behalf.
-pub fn enforce(error: PutError, mode: ValidatorMode) -> Result<Warning, PutError> {
-    match (mode, error) {
-        (ValidatorMode::Enforce, error) => Err(error),
-        (ValidatorMode::Warn, PutError::Refused { code, message }) => {
-            Ok(Warning::Refused { code, message })
-        }
-        (ValidatorMode::Warn, PutError::Rejected { message, .. }) => Ok(Warning::Refused {
+/// Fails with a reason to refuse a write on the validator's behalf, unless the bucket only warns of it.
+pub fn enforce(error: PutError, guests: &Guests) -> Result<(), PutError> {
+    guests.warn(Some(match error {
+        error if guests.bucket.validator_mode == ValidatorMode::Enforce => return Err(error),
+        PutError::Refused { code, message } => Warning::Refused { code, message },
+        PutError::Rejected { message, .. } => Warning::Refused {
             code: "conflict".to_owned(),
             message,
-        }),
-        (ValidatorMode::Warn, error) => Ok(Warning::Unjudged {
+        },
+        error => Warning::Unjudged {
             reason: error.to_string(),
-        }),
+        },
+    }));
+    Ok(())
+}
+
+pub fn refusal(code: &str, message: &str) -> PutError {
+    PutError::Refused {
+        code: shown(code),
+        message: shown(message),
     }
 }
 
@@ -85,44 +65,6 @@ pub fn check_state(answer: Answer) -> Result<(), PutError> {
     Err(Rejection::InvalidState.error(format!(
         "the value is not a state of the bucket's type: {why}"
     )))
-}
-
-/// Why a type will never merge these states, if that is what its answer means. A wrapped library may panic on a change
-/// that it has parsed, once the change meets the document.
-pub fn incompatibility(answer: &Answer, is_document: bool) -> Option<String> {
-    match answer {
-        Answer::Resolved {
-            resolution: Resolution::KeepSiblings(reason),
-            ..
-        } if !is_document => Some(shown(reason)),
-        Answer::Resolved { resolution, .. } => resolution.incompatibility().map(shown),
-        Answer::Failed(failure @ (GuestFailure::Trap { .. } | GuestFailure::OutOfFuel { .. })) => {
-            Some(failure.to_string())
-        }
-        _ => None,
-    }
-}
-
-/// The error for a put that the bucket's type can never merge with the key's state. Stored, it would make every get fail.
-pub fn incompatible(why: &str) -> PutError {
-    Rejection::InvalidState.error(format!(
-        "nothing was stored: the value cannot be merged with the key's state: {why}"
-    ))
-}
-
-/// Whether a type could show a key with one more sibling, and would still be able to shrink it.
-pub fn check_fit(answer: Answer) -> Result<(), PutError> {
-    check_available(&answer)?;
-    match answer {
-        Answer::Applied { state, .. } => match state.map_or(0, |state| state.len()) {
-            0..=PUT_STATE_BYTES_MAX => Ok(()),
-            bytes => Err(overfull(&format!("its state would have {bytes} bytes"))),
-        },
-        Answer::Failed(failure) => Err(overfull(&format!(
-            "its siblings could not be merged ({failure})"
-        ))),
-        _ => Err(overfull("its siblings were not merged in time")),
-    }
 }
 
 pub fn overfull(why: &str) -> PutError {
@@ -177,4 +119,75 @@ pub fn check_outcome(outcome: Option<UpdateOutcome>) -> Result<(), PutError> {
         None => Err(Rejection::TypeFailed
             .error("nothing was stored: the bucket's plugin skipped the operation")),
     }
+}
+
+/// A state holds more than its view shows, such as removals of what others have yet to add.
+pub fn check_raw_state(request: &PutRequest, properties: &Properties) -> Result<(), PutError> {
+    let is_raw =
+        properties.is_typed() && !properties.has_documents() && !request.version.is_tombstone();
+    if !is_raw || request.terms.is_admin {
+        return Ok(());
+    }
+    Err(PutError::Refused {
+        code: "raw-state".to_owned(),
+        message: "only an admin may put a state into this bucket; apply an operation".to_owned(),
+    })
+}
+
+/// Refuses a put that would leave siblings, and a delete that would take some of them.
+pub fn check_single(
+    write: &PendingWrite,
+    resolved: &Resolved,
+    local: &Object,
+    wall_ms: u64,
+) -> Result<(), PutError> {
+    let mut left = local.clone();
+    left.discard(&local.replaced_by(&write.context));
+    let left = left.live(wall_ms).count();
+    if left == 0 || (write.version.is_tombstone() && left == local.live(wall_ms).count()) {
+        return Ok(());
+    }
+    let why = "the key has a value that the write's context does not cover";
+    Err(match resolved {
+        Resolved::Siblings { reason } => {
+            conflict(&format!("{why}, and they were not merged ({reason})"))
+        }
+        Resolved::Single | Resolved::Merged { .. } => conflict(why),
+    })
+}
+
+/// Refuses a write if a value has arrived since it was judged.
+pub fn check_unchanged(local: &Object, judged: &Context) -> Result<(), PutError> {
+    if local
+        .versions()
+        .all(|(dot, version)| version.is_tombstone() || dot.counter <= judged.count_of(dot.actor))
+    {
+        return Ok(());
+    }
+    Err(conflict("the key changed while the validator ran"))
+}
+
+/// The sandbox may refuse a value before the resolver sees it, with a code of its own.
+pub fn upgrade_refusal(TypeRefusal { code, message }: TypeRefusal) -> PutError {
+    if code == "unmergeable" {
+        unmergeable(&message)
+    } else {
+        PutError::Refused { code, message }
+    }
+}
+
+pub fn unmergeable(why: &str) -> PutError {
+    PutError::Refused {
+        code: "unmergeable".to_owned(),
+        message: format!(
+            "the bucket's resolver could not merge later writes with this value: {}",
+            shown(why).replacen("a sibling", "it", 1)
+        ),
+    }
+}
+
+pub fn conflict(why: &str) -> PutError {
+    Rejection::Conflict.error(format!(
+        "{why}; get the key, and write with the new context"
+    ))
 }

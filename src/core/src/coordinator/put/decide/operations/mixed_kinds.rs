@@ -1,12 +1,12 @@
 //! Keeps numbers and strings from meeting under one key of the types `max` and `min`, where one kind would always beat the other.
 
-use super::validation::check_outcome;
 use crate::bucket::Properties;
+use crate::coordinator::put::decide::verdicts::check_outcome;
 use crate::coordinator::request::{PutError, PutRequest};
 use crate::reconcile::update::{TypeRefusal, UpdateEffect, UpdateOutcome};
 
 pub fn takes_offers(properties: &Properties) -> bool {
-    let data_type = properties.data_type.as_ref();
+    let data_type = properties.data_type();
     properties.has_built_in_resolver
         && data_type.is_some_and(|data_type| ["max", "min"].contains(&data_type.name.as_str()))
 }

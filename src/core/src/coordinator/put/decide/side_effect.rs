@@ -65,9 +65,8 @@ impl SideEffects {
         }
         let guards_change =
             properties.checks_unseen() && live.iter().all(|value| value.content != next.content);
-        let changes_state = guards_change
-            && properties.data_type.is_some()
-            && request.terms.kind == WriteKind::Operation;
+        let changes_state =
+            guards_change && properties.is_typed() && request.terms.kind == WriteKind::Operation;
         let bytes = |state: &Version| state.bytes().map_or(0, Bytes::len);
         let usual_end_ms = next
             .written_at_ms

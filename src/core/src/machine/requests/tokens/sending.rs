@@ -2,24 +2,24 @@
 //!
 //! Invariant: the coordinator backs its own attempt before it offers it, and never stores it first.
 
-use super::open_offers::{OfferSubject, OpenOffer, OpenOffers};
-use super::put_plan::PutPlan;
-use super::put_store::{obstacle, refusal_step, replicate};
-use super::relay::Relays;
 use crate::bucket::Ack;
 use crate::causality::object::Object;
 use crate::coordinator::put::PutCoordinator;
-use crate::coordinator::put::ballot::Ballot;
-use crate::coordinator::put::offer::{Offer, TokenClaim};
-use crate::coordinator::put::offering::{Basis, Holdup};
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{ClientWrite, PutStep};
+use crate::coordinator::put::tokens::ballot::Ballot;
+use crate::coordinator::put::tokens::offer::{Offer, TokenClaim};
+use crate::coordinator::put::tokens::progress::{Basis, Holdup};
 use crate::coordinator::request::{PutError, PutRequest, UnknownCause};
 use crate::coordinator::token::TokenUse;
 use crate::limits::tokens::{OFFER_PROBE_MS, ORDERED_TRIES_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::message::Message;
+use crate::machine::requests::put_plan::PutPlan;
+use crate::machine::requests::put_store::{obstacle, refusal_step, replicate};
+use crate::machine::requests::relay::Relays;
+use crate::machine::requests::tokens::undecided::{OfferSubject, OpenOffer, OpenOffers};
 use crate::names::{NodeId, RequestId};
 use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
 use crate::replica::layout::ReplicaRole;
@@ -46,9 +46,8 @@ pub fn doubts_deciders(cx: &mut ShardContext, request: &PutRequest) -> Result<bo
     }
     if plan.other_deciders().next().is_some() {
         let mut others = plan.other_deciders();
-        return Ok(
-            cx.view.settings().sign_of_life_ms > 0 && others.all(|it| cx.peers.is_doubted(it))
-        );
+        return Ok(cx.view.settings().sign_of_life_ms > 0
+            && others.all(|it| cx.peers.state(it).is_doubted()));
     }
     // A node that is cut off must not have its client give the token up: the others can still use it.
     plan.check_reachable(needed)?;
@@ -57,7 +56,7 @@ pub fn doubts_deciders(cx: &mut ShardContext, request: &PutRequest) -> Result<bo
         let why = "too few of the key's first three primaries can store the write";
         return Err(PutError::token_unusable(why));
     }
-    let reachable = plan.nodes().filter(|it| !cx.peers.is_unreachable(it));
+    let reachable = plan.nodes().filter(|it| cx.peers.state(it).can_receive());
     for node in Vec::from_iter(reachable.take(2 * usize::from(needed.answers)).cloned()) {
         cx.probe(&node);
     }
@@ -102,22 +101,22 @@ pub fn offer(
     let (Some(used), Ok(plan)) = (request.terms.token, PutPlan::new(cx, request)) else {
         return Ok(PutStep::StartOver);
     };
-    let is_ordered = put.offering.is_ordered
+    let is_ordered = put.tokens.is_ordered
         && (request.is_guarded() || (!plan.is_local() && used.tries < ORDERED_TRIES_MAX));
-    let is_outdated = match &put.offering.basis {
+    let is_outdated = match &put.tokens.basis {
         Basis::Exactly(seen) => is_ordered && !seen.has_seen(&record.object),
         Basis::Undermined => true,
         Basis::Stored | Basis::Offered => false,
     };
     let others = plan.other_deciders();
-    let others = Vec::from_iter(others.filter(|it| put.replication().includes(it)).cloned());
+    let others = Vec::from_iter(others.filter(|it| put.replication.includes(it)).cloned());
     let mut claims = put.claims();
     let is_free = |claim: &TokenClaim| {
         cx.backings.get(claim.id).is_none() && cx.backings.is_in_time(claim.id, cx.now.wall_ms)
     };
     if is_outdated
         || others.is_empty()
-        || *put.replication().role() != ReplicaRole::Home
+        || *put.replication.role() != ReplicaRole::Home
         || !cx.is_named(&used.token.deciders)
         || !claims.iter().all(is_free)
     {
@@ -135,7 +134,7 @@ pub fn offer(
         claim.dot = Some(written.dot);
     }
     cx.in_flight.hold(id, written.object.size_bytes());
-    put.offering.holdup = Some(Holdup::Offered(cx.now.monotonic.after(OFFER_PROBE_MS)));
+    put.tokens.holdup = Some(Holdup::Offered(cx.now.monotonic.after(OFFER_PROBE_MS)));
     let last = offers.last(&key);
     let terms = Offer {
         deciders: used.token.deciders,
@@ -153,7 +152,7 @@ pub fn offer(
         orphan_of: None,
     };
     open(cx, id, offer, Some(put), offers);
-    if !put.offering.may_build_on_offers {
+    if !put.tokens.may_build_on_offers {
         offers.close_line(&put.request().key);
     }
     Ok(PutStep::Wait)
@@ -229,7 +228,9 @@ pub fn send_offer(
     offer: &mut OpenOffer,
     put: Option<&PutCoordinator>,
 ) {
-    let (recipients, round) = offer.ballot.take_unasked(|node| cx.peers.is_doubted(node));
+    let (recipients, round) = offer
+        .ballot
+        .take_unasked(|node| cx.peers.state(node).is_doubted());
     let partition = cx.view.partition_of(&offer.key);
     for (index, to) in recipients.into_iter().enumerate() {
         let (object, replaced) = match &offer.subject {
@@ -241,7 +242,7 @@ pub fn send_offer(
             key: offer.key.clone(),
             object,
             replaced,
-            ack: put.map_or(Ack::Buffered, |put| put.replication().ack_of(&to)),
+            ack: put.map_or(Ack::Buffered, |put| put.replication.ack_of(&to)),
             hint_for: None,
             placement_version: cx.view.placement().precedence_in([partition]),
             is_new: put.is_some_and(PutCoordinator::is_new_value),
@@ -266,8 +267,8 @@ pub fn commit(
     recent: &mut RecentReceipts,
     relays: &mut Relays,
 ) -> PutStep {
-    put.offering.holdup = None;
-    put.offering.is_token_stale = offer.ballot.is_token_stale;
+    put.tokens.holdup = None;
+    put.tokens.is_token_stale = offer.ballot.is_token_stale;
     let Some(written) = store_accepted(cx, put.request(), offer.subject, recent) else {
         return PutStep::Fail(PutError::Unheard {
             cause: UnknownCause::Shortage,
@@ -275,7 +276,7 @@ pub fn commit(
         });
     };
     put.keep_answers(recent, written.dot);
-    put.replication_mut()
+    put.replication
         .on_offered(offer.ballot.awaited().cloned().collect());
     replicate(cx, id, put, written, relays);
     PutStep::Wait
