@@ -4,9 +4,9 @@
 //! |---|---|
 //! | 4.7 replica synchronisation | `src/core/tests/protocol/repair/mod.rs` |
 //! | 4.8.1, 4.8.2 membership, gossip, seeds | `src/core/tests/protocol/membership.rs` |
-//! | 4.9 adding and removing nodes | `src/core/tests/protocol/repair/moving.rs`, on processes `tests/cluster/members.rs` |
+//! | 4.9 adding and removing nodes | `src/core/tests/protocol/repair/moving.rs`, on processes `tests/cluster/membership/members.rs` |
 //! | 6.2 load and the three strategies, 6.6 scale | `tests/in_process/scale.rs` |
-//! | 6.4 client-driven coordination | `tests/cluster/client.rs` |
+//! | 6.4 client-driven coordination | `tests/cluster/clients/client.rs` |
 //! | 6.5 background against foreground | `src/core/tests/protocol/repair/moving.rs` |
 //!
 //! Invariant: a test that carries a section proves what that section says, on the real machines.

@@ -2,7 +2,7 @@
 
 use super::lists::{List, warnings};
 use crate::harness::{Harness, resolved, texts};
-use crate::scripts::{PATIENT, read};
+use crate::plugins::scripts::{PATIENT, read};
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]

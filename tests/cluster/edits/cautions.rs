@@ -2,8 +2,8 @@
 
 use super::lists::{List, push, warnings};
 use crate::harness::Harness;
-use crate::http_client::Reply;
-use crate::scripts::PATIENT;
+use crate::plugins::scripts::PATIENT;
+use crate::support::http_client::Reply;
 use serde_json::{Value, json};
 
 const BOARD: &str = r#"import { record, union, max } from "rejoin";

@@ -2,7 +2,7 @@
 
 use super::lists::{assert_fails, file, push};
 use crate::harness::{Harness, putting, texts};
-use crate::scripts::{PATIENT, read};
+use crate::plugins::scripts::{PATIENT, read};
 
 const LIST: &str = r#"import { record, byId, same } from "rejoin";
 export const merge = record({ items: byId("id", same) });"#;

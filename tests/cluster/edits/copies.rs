@@ -1,8 +1,8 @@
 //! Backups, exports, and saves whose context names writes that will never arrive.
 
 use super::lists::{AT_MOST_THREE, List, assert_fails, file, printed, push};
-use crate::forum::WALL;
 use crate::harness::{Harness, until_slowly};
+use crate::validators::forum::WALL;
 use serde_json::json;
 
 /// A node, and the commands that create `open` and `guarded` on it.

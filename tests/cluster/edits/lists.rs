@@ -1,7 +1,7 @@
 //! Reads and saves one key over HTTP, as an application without a client library does.
 
 use crate::harness::Harness;
-use crate::http_client::{Http, Reply};
+use crate::support::http_client::{Http, Reply};
 use serde_json::{Value, json};
 
 pub const AT_MOST_THREE: &str = r#"export const validates = "stored";

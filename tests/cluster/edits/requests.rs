@@ -1,9 +1,9 @@
 //! The forms of a save, and what is refused.
 
 use super::lists::{AT_MOST_THREE, List, Read, assert_fails, printed, push};
-use crate::access::callers::Kind;
-use crate::forum::{Forum, assert_refused};
 use crate::harness::{Harness, getting, until};
+use crate::security::access::callers::Kind;
+use crate::validators::forum::{Forum, assert_refused};
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use super::lists::{List, assert_fails, printed, push, warnings};
 use crate::harness::Harness;
-use crate::scripts::PATIENT;
+use crate::plugins::scripts::PATIENT;
 use serde_json::json;
 
 #[tokio::test]

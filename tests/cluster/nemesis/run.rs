@@ -19,7 +19,7 @@ use super::verdict::{incidents, judge};
 use super::workloads::{self, Crowd};
 use crate::checker::elements::{Finding, Verdict};
 use crate::harness::{Harness, bound, until};
-use crate::typed_buckets::later_version;
+use crate::types::typed_buckets::later_version;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
@@ -253,7 +253,7 @@ async fn bind_script(harness: &Harness) {
         export function validate(next) {
           if (!Array.isArray(next)) throw new Error("not a set");
         }"#;
-    crate::scripts::push(harness, "union.js", SOURCE).await;
+    crate::plugins::scripts::push(harness, "union.js", SOURCE).await;
     harness
         .edit(&format!("plugin activate {UNION} union --role both"))
         .await;

@@ -8,7 +8,7 @@ use super::run::{
     Clients, Kept, ONE_AT_A_TIME, chosen_kinds, conclude, drawn_settings, number_from, run, set_up,
 };
 use super::schedule::{Fault, Kind, SMALL_DISK, Window};
-use crate::faulty_disk::FaultyDisk;
+use crate::support::faulty_disk::FaultyDisk;
 use rejoin_server::config::StorageEngine;
 use std::sync::Arc;
 use std::time::Duration;

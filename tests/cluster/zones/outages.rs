@@ -4,7 +4,7 @@ use super::zoned::{
     LOCAL, NODES, assert_keys, cut, heal, keys, primaries, put_keys, read, replicated,
 };
 use crate::harness::{Harness, putting, until};
-use crate::metrics::sample;
+use crate::node::metrics::sample;
 use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use std::time::Duration;
 

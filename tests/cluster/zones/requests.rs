@@ -2,7 +2,7 @@
 
 use super::zoned::{LOCAL, NODES, cut, keys, primaries, read, replicated};
 use crate::harness::{Harness, Node, getting, putting};
-use crate::http_client::Http;
+use crate::support::http_client::Http;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! How nodes get their zones, and which zone settings a cluster refuses.
 
 use crate::harness::{Harness, rejoin_binary};
-use crate::metrics::sample;
+use crate::node::metrics::sample;
 use rejoin_server::config::StorageEngine;
 
 async fn assert_refused(harness: &Harness, line: &str, hint: &str) {

@@ -47,7 +47,7 @@ struct Reply {
 
 pub async fn create_buckets(harness: &Harness) {
     for (file, source) in [RULE, VALIDATOR] {
-        crate::scripts::push(harness, file, source).await;
+        crate::plugins::scripts::push(harness, file, source).await;
     }
     let node = harness.node(0).await;
     for (name, resolver, is_guarded) in BUCKETS {

@@ -33,7 +33,7 @@ struct GuardedKey<'a> {
 }
 
 pub async fn create_buckets(harness: &Harness) {
-    crate::scripts::push(harness, "guards.js", SCRIPT).await;
+    crate::plugins::scripts::push(harness, "guards.js", SCRIPT).await;
     let node = harness.node(0).await;
     for store in Store::ALL {
         node.create(&bucket(store), properties(store)).await;

@@ -34,7 +34,7 @@ pub async fn create_buckets(harness: &Harness, rng: &mut StdRng) -> Vec<Setting>
     for setting in &settings {
         let (file, source) = setting.rule.script();
         let name = bucket(setting.rule);
-        crate::scripts::push(harness, file, source).await;
+        crate::plugins::scripts::push(harness, file, source).await;
         let node = harness.node(0).await;
         // The law check may refuse a small value limit, which its cases exceed. So that is set last.
         let unlimited = proto::Properties {
@@ -42,7 +42,7 @@ pub async fn create_buckets(harness: &Harness, rng: &mut StdRng) -> Vec<Setting>
             ..properties(setting)
         };
         node.create(name, unlimited).await;
-        crate::scripts::push(harness, file, &format!("{source}// Again.")).await;
+        crate::plugins::scripts::push(harness, file, &format!("{source}// Again.")).await;
         harness
             .edit(&format!("plugin activate {name} {name}"))
             .await;

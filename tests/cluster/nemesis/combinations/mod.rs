@@ -71,7 +71,7 @@ impl Combinations {
                 Combination::draw(plugin, quorums(&like), &mut rng),
             );
             if plugin == Plugin::Yjs && combination.has(Feature::Validator) {
-                crate::scripts::push(&faults.harness, "any-outcome.js", ANY_OUTCOME).await;
+                crate::plugins::scripts::push(&faults.harness, "any-outcome.js", ANY_OUTCOME).await;
             }
             node.create(&name, properties(&combination, &like)).await;
             buckets.push((name, combination));

@@ -1,0 +1,8 @@
+//! Creating, changing, deploying and removing buckets.
+
+pub mod concurrent_changes;
+pub mod creating;
+pub mod deploy;
+pub mod kept_rules;
+pub mod lookups;
+pub mod removing;

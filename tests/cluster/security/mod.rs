@@ -1,0 +1,5 @@
+//! Certificates, tokens and roles.
+
+pub mod access;
+pub mod past_values;
+pub mod transport;
