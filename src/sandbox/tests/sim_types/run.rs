@@ -377,7 +377,12 @@ impl Run {
 
     /// Records the next reply, and returns its client.
     fn advance(&mut self) -> ClientId {
-        let (client, outcome) = self.service.next_outcome();
+        let (client, mut outcome) = self.service.next_outcome();
+        // If only the repeat of an operation is answered, its node may not know the view right after it, and says so.
+        if let service::Outcome::Put(Ok(reply)) = &mut outcome {
+            let is_later = self.service.uses_tokens && reply.changed.is_none();
+            reply.view.take_if(|_| is_later);
+        }
         if let Some((index, loses_reply)) = self.open.remove_entry(&(client.0 as usize)) {
             let attempt = &mut self.history.attempts[index];
             let (outcome, context) = if attempt.request.action == Action::Follow {
