@@ -139,13 +139,14 @@ impl Service {
 fn rank(outcome: &Attempted) -> u8 {
     match outcome {
         Ok(_) => 0,
-        Err(PutError::Final(_)) => 1,
-        Err(error) if is_unknown(error) => 2,
-        Err(error) if error.is_verdict() => 3,
+        Err(PutError::Final(error)) if error.is_verdict() => 1,
+        Err(PutError::Final(_)) => 2,
+        Err(error) if is_unknown(error) => 3,
+        Err(error) if error.is_verdict() => 4,
         Err(PutError::Rejected {
             kind: Rejection::TokenUnusable,
             ..
-        }) => 4,
-        Err(_) => 5,
+        }) => 5,
+        Err(_) => 6,
     }
 }
