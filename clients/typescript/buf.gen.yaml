@@ -14,4 +14,5 @@ inputs:
 plugins:
   - local: protoc-gen-es
     out: src/gen
-    opt: [target=ts, import_extension=js]
+    # Node cannot run an `enum` in a .ts file, and `erasable_syntax` would take the names by number from the public enums.
+    opt: [target=js+dts, import_extension=js]

@@ -134,7 +134,7 @@ function storeNote(page: Page, id: string, document: Uint8Array, context: string
     async ({ id, base64, context }) => {
       const opening = indexedDB.open("notes");
       await new Promise((resolve) => (opening.onsuccess = resolve));
-      const document = Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
+      const document = Uint8Array.fromBase64(base64);
       const transaction = opening.result.transaction("notes", "readwrite");
       transaction.objectStore("notes").put({ id, document, context, edits: 1, editsUploaded: 0 });
       await new Promise((resolve) => (transaction.oncomplete = resolve));

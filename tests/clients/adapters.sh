@@ -22,7 +22,7 @@ export PYTHONPATH=clients/python/src PYTHONDONTWRITEBYTECODE=1 GRPC_VERBOSITY=ER
 # shellcheck disable=SC2034
 adapters=(
     "python=$folder/python/bin/python clients/python/tests/adapter.py"
-    "typescript=node --import tsx clients/typescript/test/adapter.ts grpc"
+    "typescript=node clients/typescript/test/adapter.ts grpc"
     "go=$folder/go"
     "rust=$folder/rust"
 )

@@ -78,7 +78,7 @@ def typescript_names(source: Path) -> Iterator[str]:
         )
         for names in re.findall(r"^export (?:type )?\{(.*?)\}", text, re.MULTILINE | re.DOTALL):
             yield from re.findall(r"(\w+)\s*(?:,|$)", names)
-        for other in re.findall(r'^export \* from "\./(.+)\.js"', text, re.MULTILINE):
+        for other in re.findall(r'^export \* from "\./(.+)\.[jt]s"', text, re.MULTILINE):
             yield from exported(other)
 
     def members(name: str, entry: str) -> Iterator[str]:

@@ -3,10 +3,13 @@
 // After a long task, timers run before the answers that have arrived meanwhile are read. So an alarm waits one more turn.
 
 export class Alarm {
+  /** An alarm in the background does not keep Node running. */
+  readonly isBackground: boolean;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  /** An alarm in the background does not keep Node running. */
-  constructor(readonly isBackground = false) {}
+  constructor(isBackground = false) {
+    this.isBackground = isBackground;
+  }
 
   /** Replaces the earlier setting. */
   set(ms: number, ring: () => void): void {

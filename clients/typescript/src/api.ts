@@ -1,20 +1,20 @@
 // What the package exports on every platform. `node.ts` and `web.ts` each add their `connect`.
 
-export type { BatchResult } from "./batch.js";
-export type { Attributes, Bucket, KeysOptions, PutItem, ReadQuorum, WriteQuorum } from "./bucket.js";
-export type { DeleteOptions, ForceOption, GetOptions, PutOptions, UpdateOptions } from "./bucket.js";
-export type { ApplyItem, ApplyOptions, OmitValueOption, RawOption, ScanOptions, WriteOptions } from "./bucket.js";
-export type { ChangePage, ChangesOptions, FeedChange } from "./changes.js";
-export type { Token } from "./channel.js";
-export type { Binding, BucketOptions, Client, Session } from "./client.js";
-export { bytes, type Codec, json, text } from "./codec.js";
-export type { OpenDocument } from "./document.js";
-export { type Outcome, RefusedError, RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.js";
-export type { ClusterOptions, RequestOptions } from "./nodes.js";
-export type { Plugin, ResolverModule } from "./plugins.js";
-export type { Effect } from "./retry.js";
-export * from "./script.js";
-export type { CartHandle, CounterHandle, ExtremeHandle, Handle, Json, MapHandle, SetHandle } from "./types.js";
+export type { BatchResult } from "./batch.ts";
+export type { Attributes, Bucket, KeysOptions, PutItem, ReadQuorum, WriteQuorum } from "./bucket.ts";
+export type { DeleteOptions, ForceOption, GetOptions, PutOptions, UpdateOptions } from "./bucket.ts";
+export type { ApplyItem, ApplyOptions, OmitValueOption, RawOption, ScanOptions, WriteOptions } from "./bucket.ts";
+export type { ChangePage, ChangesOptions, FeedChange } from "./changes.ts";
+export type { Token } from "./channel.ts";
+export type { Binding, BucketOptions, Client, Session } from "./client.ts";
+export { bytes, type Codec, json, text } from "./codec.ts";
+export type { OpenDocument } from "./document.ts";
+export { type Outcome, RefusedError, RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.ts";
+export type { ClusterOptions, RequestOptions } from "./nodes.ts";
+export type { Plugin, ResolverModule } from "./plugins.ts";
+export type { Effect } from "./retry.ts";
+export * from "./script.ts";
+export type { CartHandle, CounterHandle, ExtremeHandle, Handle, Json, MapHandle, SetHandle } from "./types.ts";
 export type {
   Applied,
   Context,
@@ -27,5 +27,5 @@ export type {
   Stored,
   Version,
   Written,
-} from "./values.js";
-export type { Watch, WatchEvent } from "./watch.js";
+} from "./values.ts";
+export type { Watch, WatchEvent } from "./watch.ts";

@@ -3,19 +3,19 @@
 // Invariant: after the unknown outcome of an attempt without a token, an operation is sent again only in an `exact`
 // bucket. Elsewhere the next coordinator may not have its receipt, and would apply it a second time.
 
-import { sizeOf } from "./batch.js";
-import { type Descriptions, routeOf } from "./descriptions.js";
-import { UnknownOutcomeError } from "./errors.js";
+import { sizeOf } from "./batch.ts";
+import { type Descriptions, routeOf } from "./descriptions.ts";
+import { UnknownOutcomeError } from "./errors.ts";
 import type { ApplyRequest, ApplyResponse } from "./gen/rejoin/v1/kv_pb.js";
-import { type Deadline, type Nodes, sleep } from "./nodes.js";
-import { ATTEMPTS_MAX, backoffMs } from "./retry.js";
-import { issueFor, sendWrite } from "./send-write.js";
-import { textOrBytes } from "./values.js";
-import { Write } from "./write-state.js";
+import { type Deadline, type Nodes, sleep } from "./nodes.ts";
+import { ATTEMPTS_MAX, backoffMs } from "./retry.ts";
+import { issueFor, sendWrite } from "./send-write.ts";
+import { textOrBytes } from "./values.ts";
+import { Write } from "./write-state.ts";
 
 /** Text, so that it can travel in JSON or as an `Idempotency-Key`. */
 export function randomRequestId(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+  return crypto.getRandomValues(new Uint8Array(16)).toHex();
 }
 
 export async function sendOperation(

@@ -3,11 +3,11 @@
 // Invariant: every request gets one result, at its own index. An attempt of a write without a reply has an unknown
 // outcome, whatever error ended its stream.
 
-import type { Attempt, BatchReplies, BatchReply, Channel } from "./channel.js";
-import { RejoinError } from "./errors.js";
-import type { CallPlan, Nodes } from "./nodes.js";
-import { judge, type NodeStatus, OVERLOADED } from "./retry.js";
-import { type Issue, type Stamp, Write } from "./write-state.js";
+import type { Attempt, BatchReplies, BatchReply, Channel } from "./channel.ts";
+import { RejoinError } from "./errors.ts";
+import type { CallPlan, Nodes } from "./nodes.ts";
+import { judge, type NodeStatus, OVERLOADED } from "./retry.ts";
+import { type Issue, type Stamp, Write } from "./write-state.ts";
 
 /** A group is one call with one timeout. */
 const GROUP_REQUESTS_MAX = 128;

@@ -4,27 +4,27 @@
 
 import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { randomRequestId, sendOperation } from "./apply.js";
-import { type Batch, type BatchResult, runBatch, sizeOf } from "./batch.js";
-import { type ChangePage, type ChangesOptions, changePages } from "./changes.js";
-import type { Attempt, Channel } from "./channel.js";
-import { type Codec, isJsonCodec, snapshotOf, text } from "./codec.js";
-import { Descriptions, routeOf } from "./descriptions.js";
-import { type DocumentHome, OpenDocument } from "./document.js";
-import { decodeDump } from "./dump.js";
-import { RefusedError, RejoinError, UnknownOutcomeError } from "./errors.js";
+import { randomRequestId, sendOperation } from "./apply.ts";
+import { type Batch, type BatchResult, runBatch, sizeOf } from "./batch.ts";
+import { type ChangePage, type ChangesOptions, changePages } from "./changes.ts";
+import type { Attempt, Channel } from "./channel.ts";
+import { type Codec, isJsonCodec, snapshotOf, text } from "./codec.ts";
+import { Descriptions, routeOf } from "./descriptions.ts";
+import { type DocumentHome, OpenDocument } from "./document.ts";
+import { decodeDump } from "./dump.ts";
+import { RefusedError, RejoinError, UnknownOutcomeError } from "./errors.ts";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
-import * as known from "./known-options.js";
-import { AUTO, type Layout } from "./layout.js";
-import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
-import { Digits } from "./numbers.js";
-import { Originals } from "./originals.js";
-import { downloadResolver, type ResolverModule } from "./plugins.js";
-import { Base, sendSave } from "./save.js";
-import { issueFor, sendWrite } from "./send-write.js";
-import type { SessionContexts } from "./session.js";
-import { checkOptions } from "./unknown-options.js";
-import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.js";
+import * as known from "./known-options.ts";
+import { AUTO, type Layout } from "./layout.ts";
+import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.ts";
+import { Digits } from "./numbers.ts";
+import { Originals } from "./originals.ts";
+import { downloadResolver, type ResolverModule } from "./plugins.ts";
+import { Base, sendSave } from "./save.ts";
+import { issueFor, sendWrite } from "./send-write.ts";
+import type { SessionContexts } from "./session.ts";
+import { checkOptions } from "./unknown-options.ts";
+import type { Applied, Context, Deleted, Entry, Key, Listing, Read, ReadView, Stored } from "./values.ts";
 import {
   appliedOf,
   contextOf,
@@ -41,9 +41,9 @@ import {
   storedOf,
   textOrBytes,
   versionsOf,
-} from "./values.js";
-import { Watch } from "./watch.js";
-import { Write } from "./write-state.js";
+} from "./values.ts";
+import { Watch } from "./watch.ts";
+import { Write } from "./write-state.ts";
 
 /** Conditional puts before an update may drop its condition, so that a slow machine is not taken for endless contention. */
 const UPDATE_CONDITIONAL_PUTS_MIN = 32;
@@ -213,6 +213,7 @@ interface BucketParts<T> {
 
 /** A handle to a bucket. Making one sends nothing. */
 export class Bucket<T> {
+  readonly name: string;
   readonly #nodes: Nodes;
   readonly #descriptions: Descriptions;
   readonly #codec: Codec<T>;
@@ -221,9 +222,10 @@ export class Bucket<T> {
 
   /** @internal */
   constructor(
-    readonly name: string,
+    name: string,
     { nodes, codec, descriptions = new Descriptions(nodes), originals = new Originals(), session }: BucketParts<T>,
   ) {
+    this.name = name;
     this.#nodes = nodes;
     this.#descriptions = descriptions;
     this.#codec = codec;

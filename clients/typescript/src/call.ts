@@ -3,12 +3,12 @@
 // Invariant: a call ends by its deadline, and only a read or a write with a token is in flight at several nodes. A
 // doubted node is tried last, but never excluded.
 
-import { Alarm } from "./alarm.js";
-import type { Attempt, Channel } from "./channel.js";
-import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
-import type { CallPlan, Deadline } from "./nodes.js";
-import type { Link, Peer, PeerEvent, Probe } from "./peer.js";
-import type { RetryBudget } from "./retry-budget.js";
+import { Alarm } from "./alarm.ts";
+import type { Attempt, Channel } from "./channel.ts";
+import { RefusedError, type RejoinError, UnavailableError } from "./errors.ts";
+import type { CallPlan, Deadline } from "./nodes.ts";
+import type { Link, Peer, PeerEvent, Probe } from "./peer.ts";
+import type { RetryBudget } from "./retry-budget.ts";
 import {
   ATTEMPTS_MAX,
   backoffMs,
@@ -18,9 +18,9 @@ import {
   OVERLOADED,
   type Verdict,
   WRONG_CLUSTER,
-} from "./retry.js";
-import type { WaitingTime, WaitingTimes } from "./waiting-times.js";
-import type { Stamp, Write } from "./write-state.js";
+} from "./retry.ts";
+import type { WaitingTime, WaitingTimes } from "./waiting-times.ts";
+import type { Stamp, Write } from "./write-state.ts";
 
 /** The longest wait for a connection. */
 const CONNECT_MS_MAX = 2_000;

@@ -4,11 +4,11 @@
 // of a collection delivers only pages that the node has limited to it.
 
 import { create } from "@bufbuild/protobuf";
-import type { Codec } from "./codec.js";
-import { RefusedError } from "./errors.js";
+import type { Codec } from "./codec.ts";
+import { RefusedError } from "./errors.ts";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
-import type { Nodes, RequestOptions } from "./nodes.js";
-import { encodeKey, type Key, type Read, readOf, textOrBytes } from "./values.js";
+import type { Nodes, RequestOptions } from "./nodes.ts";
+import { encodeKey, type Key, type Read, readOf, textOrBytes } from "./values.ts";
 
 /** The node cuts it to what the deadline allows. */
 const WAIT_MS = 30_000;

@@ -20,7 +20,7 @@ import type {
   PutResponse,
 } from "./gen/rejoin/v1/kv_pb.js";
 import type { PushResponse } from "./gen/rejoin/v1/plugins_pb.js";
-import { type NodeStatus, NotSent } from "./retry.js";
+import { type NodeStatus, NotSent } from "./retry.ts";
 
 /** The largest reply of a node: all siblings of the largest object, twice. */
 export const REPLY_MIB_MAX = 112;

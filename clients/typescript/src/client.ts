@@ -2,21 +2,21 @@
 
 import { create, type DescService } from "@bufbuild/protobuf";
 import { type CallOptions, createClient, type Client as Stub } from "@connectrpc/connect";
-import { ACKS, Bucket, encodeQuorum, type ReadQuorum, type WriteQuorum } from "./bucket.js";
-import { type Codec, json, text } from "./codec.js";
-import { Descriptions } from "./descriptions.js";
-import { RefusedError } from "./errors.js";
-import { differences } from "./existing.js";
+import { ACKS, Bucket, encodeQuorum, type ReadQuorum, type WriteQuorum } from "./bucket.ts";
+import { type Codec, json, text } from "./codec.ts";
+import { Descriptions } from "./descriptions.ts";
+import { RefusedError } from "./errors.ts";
+import { differences } from "./existing.ts";
 import { Buckets, Policy, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
-import { encodeJson } from "./json-encoder.js";
-import * as known from "./known-options.js";
-import { type ClusterOptions, type Dial, Nodes, type RequestOptions } from "./nodes.js";
-import { Originals } from "./originals.js";
-import { type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
-import type { Effect } from "./retry.js";
-import { SessionContexts } from "./session.js";
-import { CartHandle, CounterHandle, ExtremeHandle, type Json, MapHandle, SetHandle } from "./types.js";
-import { checkOptions } from "./unknown-options.js";
+import { encodeJson } from "./json-encoder.ts";
+import * as known from "./known-options.ts";
+import { type ClusterOptions, type Dial, Nodes, type RequestOptions } from "./nodes.ts";
+import { Originals } from "./originals.ts";
+import { type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.ts";
+import type { Effect } from "./retry.ts";
+import { SessionContexts } from "./session.ts";
+import { CartHandle, CounterHandle, ExtremeHandle, type Json, MapHandle, SetHandle } from "./types.ts";
+import { checkOptions } from "./unknown-options.ts";
 
 /** A plugin as a bucket uses it. */
 export interface Binding {

@@ -1,7 +1,7 @@
 // How the values of a program become the bytes that a bucket stores.
 
-import { encodeJson } from "./json-encoder.js";
-import { restoreNumbers } from "./numbers.js";
+import { encodeJson } from "./json-encoder.ts";
+import { restoreNumbers } from "./numbers.ts";
 
 export interface Codec<T> {
   /** Stored with each value, unless a put names another. */

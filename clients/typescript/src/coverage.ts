@@ -6,10 +6,10 @@
 // Invariant: an address that does not answer counts as a member that is down, and never ends a watch.
 
 import { createClient, type Transport } from "@connectrpc/connect";
-import { text } from "./codec.js";
-import { RefusedError, UnavailableError } from "./errors.js";
+import { text } from "./codec.ts";
+import { RefusedError, UnavailableError } from "./errors.ts";
 import { Cluster } from "./gen/rejoin/v1/cluster_pb.js";
-import type { Nodes } from "./nodes.js";
+import type { Nodes } from "./nodes.ts";
 
 export class Coverage {
   readonly #nodes: Nodes;

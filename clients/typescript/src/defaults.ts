@@ -5,9 +5,9 @@
 //
 // Invariant: the codec reads at most `TRIAL_LENGTH_MAX` for one save.
 
-import { fieldsOf, isArray, isObject, objectOf, partsOf } from "./json-text.js";
-import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
-import { type Path, valueAt } from "./read-back.js";
+import { fieldsOf, isArray, isObject, objectOf, partsOf } from "./json-text.ts";
+import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
+import { type Path, valueAt } from "./read-back.ts";
 
 const TRIAL_LENGTH_MAX = 128 * 1024;
 /** An outline shortens only longer parts. */

@@ -5,14 +5,14 @@
 // Invariant: a missing or stale description never fails a request. It is only forwarded, or sent without a write token.
 
 import { createClient } from "@connectrpc/connect";
-import { text } from "./codec.js";
-import { RefusedError, RejoinError } from "./errors.js";
+import { text } from "./codec.ts";
+import { RefusedError, RejoinError } from "./errors.ts";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import type { Quorum } from "./gen/rejoin/v1/kv_pb.js";
-import type { Layout } from "./layout.js";
-import type { Deadline, Nodes } from "./nodes.js";
-import { NO_SUCH_BUCKET } from "./retry.js";
-import type { Route } from "./routing.js";
+import type { Layout } from "./layout.ts";
+import type { Deadline, Nodes } from "./nodes.ts";
+import { NO_SUCH_BUCKET } from "./retry.ts";
+import type { Route } from "./routing.ts";
 
 const BUCKETS_MAX = 256;
 /** How long requests may be misrouted after the placement of a bucket has changed. */

@@ -2,20 +2,20 @@
 //
 // Invariant: `value` differs from what the base has seen only by the application's own changes.
 
-import type { Bucket, GetOptions, WriteOptions } from "./bucket.js";
-import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.js";
-import { type DocumentState, encodeDump } from "./dump.js";
-import { RefusedError, UnavailableError } from "./errors.js";
-import { type Identities, identitiesOf } from "./identities.js";
-import { InPlaceMerge } from "./in-place.js";
-import { isEquivalent } from "./json-text.js";
-import * as known from "./known-options.js";
-import { AUTO, type Layout } from "./layout.js";
-import type { RequestOptions } from "./nodes.js";
-import { Base, roundTrip, type Save, sendSave } from "./save.js";
-import { undoesMerge } from "./stale.js";
-import { checkOptions } from "./unknown-options.js";
-import { type Applied, type Context, type Read, versionsOf } from "./values.js";
+import type { Bucket, GetOptions, WriteOptions } from "./bucket.ts";
+import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.ts";
+import { type DocumentState, encodeDump } from "./dump.ts";
+import { RefusedError, UnavailableError } from "./errors.ts";
+import { type Identities, identitiesOf } from "./identities.ts";
+import { InPlaceMerge } from "./in-place.ts";
+import { isEquivalent } from "./json-text.ts";
+import * as known from "./known-options.ts";
+import { AUTO, type Layout } from "./layout.ts";
+import type { RequestOptions } from "./nodes.ts";
+import { Base, roundTrip, type Save, sendSave } from "./save.ts";
+import { undoesMerge } from "./stale.ts";
+import { checkOptions } from "./unknown-options.ts";
+import { type Applied, type Context, type Read, versionsOf } from "./values.ts";
 
 /** @internal What a document needs of its bucket. */
 export interface DocumentHome<T> {

@@ -4,10 +4,10 @@
 
 import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
 import { sha256 } from "@noble/hashes/sha2.js";
-import { text } from "./codec.js";
-import { RefusedError } from "./errors.js";
-import type { Save } from "./save.js";
-import type { Context } from "./values.js";
+import { text } from "./codec.ts";
+import { RefusedError } from "./errors.ts";
+import type { Save } from "./save.ts";
+import type { Context } from "./values.ts";
 
 const FORMAT = 1;
 /** The format, the checksum of the rest, and the state as JSON. */

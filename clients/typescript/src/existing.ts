@@ -4,10 +4,10 @@
 
 import { type JsonObject, type JsonValue, toJson } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { RefusedError } from "./errors.js";
+import { RefusedError } from "./errors.ts";
 import { Buckets, type Properties, PropertiesSchema } from "./gen/rejoin/v1/buckets_pb.js";
 import { Plugins, type PluginStatus } from "./gen/rejoin/v1/plugins_pb.js";
-import type { Nodes, RequestOptions } from "./nodes.js";
+import type { Nodes, RequestOptions } from "./nodes.ts";
 
 /** The shortest start of a digest that nodes accept. */
 const DIGEST_PREFIX_MIN = 6;

@@ -15,13 +15,13 @@ import {
   type Token,
   type WatchLease,
   type Upload,
-} from "./channel.js";
+} from "./channel.ts";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import { type ApplyRequest, type ChangesRequest, type GetRequest, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { PushResponseSchema } from "./gen/rejoin/v1/plugins_pb.js";
-import { decodeApplyReplies, decodeGetReplies, decodeProblem, decodePutReplies } from "./http-api.js";
-import { encodeBatchApply, encodeBatchGet, encodeBatchPut } from "./http-api.js";
-import { statusOf } from "./retry.js";
+import { decodeApplyReplies, decodeGetReplies, decodeProblem, decodePutReplies } from "./http-api.ts";
+import { encodeBatchApply, encodeBatchGet, encodeBatchPut } from "./http-api.ts";
+import { statusOf } from "./retry.ts";
 
 /** For so long after its last answer, a node counts as connected, unless a request has failed since. */
 const REACHABLE_MS = 1_000;
@@ -30,6 +30,7 @@ const REACHABLE_MS = 1_000;
 const WATCH_SILENCE_MS_MAX = 15_000;
 
 export class GrpcWebChannel implements Channel {
+  readonly url: string;
   readonly isOfPage = true;
   readonly transport: Transport;
   readonly kv: KeyCalls;
@@ -37,10 +38,8 @@ export class GrpcWebChannel implements Channel {
   readonly #platformFetch: typeof fetch;
   #reachableUntil = 0;
 
-  constructor(
-    readonly url: string,
-    options: { token?: Token; fetch?: typeof fetch },
-  ) {
+  constructor(url: string, options: { token?: Token; fetch?: typeof fetch }) {
+    this.url = url;
     this.#token = options.token;
     this.#platformFetch = options.fetch ?? fetch;
     this.transport = createGrpcWebTransport({
@@ -112,9 +111,7 @@ export class GrpcWebChannel implements Channel {
     try {
       const response = await this.#platformFetch.call(undefined, input, init);
       this.#reachableUntil = performance.now() + REACHABLE_MS;
-      if (!response.body || !init?.signal) return response;
-      // Node's `fetch` can lose the signal to garbage collection while the body is read, and then never ends a stream.
-      return new Response(response.body.pipeThrough(new TransformStream(), { signal: init.signal }), response);
+      return response;
     } catch (error) {
       this.#reachableUntil = 0;
       throw error;

@@ -15,7 +15,7 @@ import {
   type Token,
   type WatchLease,
   type Upload,
-} from "./channel.js";
+} from "./channel.ts";
 import {
   type ApplyRequest,
   type ChangesRequest,
@@ -25,10 +25,10 @@ import {
   type PutRequest,
 } from "./gen/rejoin/v1/kv_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
-import { type Origin, originSender, withOrigin } from "./origin.js";
-import { Pipeline } from "./pipeline.js";
-import { NodeStatus } from "./retry.js";
-import { SessionManager, STREAMS_MAX } from "./session-manager.js";
+import { type Origin, originSender, withOrigin } from "./origin.ts";
+import { Pipeline } from "./pipeline.ts";
+import { NodeStatus } from "./retry.ts";
+import { SessionManager, STREAMS_MAX } from "./session-manager.ts";
 
 /** A node that does not answer pings is down. This is how a watch notices a dead connection. */
 const PINGS = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 };
@@ -56,6 +56,7 @@ interface Connection {
 }
 
 export class GrpcChannel implements Channel {
+  readonly url: string;
   readonly transport: Transport;
   readonly kv: KeyCalls;
   readonly #session: SessionManager;
@@ -68,10 +69,11 @@ export class GrpcChannel implements Channel {
   #isClosed = false;
 
   constructor(
-    readonly url: string,
+    url: string,
     { tls, token, pipelining = true }: { tls?: TlsOptions; token?: Token; pipelining?: boolean },
     origin: Origin = { pinned: "" },
   ) {
+    this.url = url;
     this.#origin = origin;
     this.#security = { tls, token };
     const { session, transport } = this.#dial();

@@ -5,11 +5,11 @@
 import { create } from "@bufbuild/protobuf";
 import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
 import { Code } from "@connectrpc/connect";
-import type { BatchReply } from "./channel.js";
-import { text } from "./codec.js";
+import type { BatchReply } from "./channel.ts";
+import { text } from "./codec.ts";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
-import { NodeStatus } from "./retry.js";
-import { textOrBytes } from "./values.js";
+import { NodeStatus } from "./retry.ts";
+import { textOrBytes } from "./values.ts";
 
 const CONDITION_NAMES = {
   [kv.Condition.UNSPECIFIED]: undefined,

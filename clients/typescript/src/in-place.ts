@@ -3,9 +3,9 @@
 // Invariant: an object that is frozen, or that other parts or documents may share, is replaced and never changed. So is
 // an item of a list, unless its id or its content shows which item it has become.
 
-import { isPlain, kindOf } from "./json-encoder.js";
-import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
-import { marksOf, Pairs } from "./pairs.js";
+import { isPlain, kindOf } from "./json-encoder.ts";
+import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
+import { marksOf, Pairs } from "./pairs.ts";
 
 type Fields = Record<string, unknown>;
 

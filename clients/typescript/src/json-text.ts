@@ -2,7 +2,7 @@
 //
 // Invariant: every text that it takes or returns is one JSON value without white space around it.
 
-import { exactly, TOKEN } from "./numbers.js";
+import { exactly, TOKEN } from "./numbers.ts";
 
 const [QUOTE, COMMA, COLON, BACKSLASH] = [0x22, 0x2c, 0x3a, 0x5c];
 const [OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = [0x5b, 0x5d, 0x7b, 0x7d];

@@ -3,11 +3,11 @@
 // Invariant: the compiler holds every list to its type. It does not check a spread for extra names, so only the list of
 // a type that the other extends is spread.
 
-import type * as bucket from "./bucket.js";
-import type { ChangesOptions } from "./changes.js";
-import type { Binding, BucketOptions, Client } from "./client.js";
-import type { ClusterOptions, RequestOptions } from "./nodes.js";
-import type { Known } from "./unknown-options.js";
+import type * as bucket from "./bucket.ts";
+import type { ChangesOptions } from "./changes.ts";
+import type { Binding, BucketOptions, Client } from "./client.ts";
+import type { ClusterOptions, RequestOptions } from "./nodes.ts";
+import type { Known } from "./unknown-options.ts";
 
 export const REQUEST = { timeoutMs: true, signal: true } satisfies Known<RequestOptions>;
 const READ_QUORUM = { r: true, pr: true, quorum: true } satisfies Known<bucket.ReadQuorum>;

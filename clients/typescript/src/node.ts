@@ -1,12 +1,12 @@
 // The entry point for Node: gRPC over HTTP/2.
 
-import { Client } from "./client.js";
-import { GrpcChannel, type TlsOptions } from "./grpc.js";
-import { CLUSTER } from "./known-options.js";
-import type { ClusterOptions } from "./nodes.js";
-import { checkOptions, type Known } from "./unknown-options.js";
+import { Client } from "./client.ts";
+import { GrpcChannel, type TlsOptions } from "./grpc.ts";
+import { CLUSTER } from "./known-options.ts";
+import type { ClusterOptions } from "./nodes.ts";
+import { checkOptions, type Known } from "./unknown-options.ts";
 
-export * from "./api.js";
+export * from "./api.ts";
 export type { TlsOptions };
 
 export interface ConnectOptions extends ClusterOptions {

@@ -7,18 +7,18 @@
 // other one.
 
 import { createClient } from "@connectrpc/connect";
-import { Call, type Fleet, type Send } from "./call.js";
-import type { Attempt, Channel, Token } from "./channel.js";
-import { RefusedError } from "./errors.js";
+import { Call, type Fleet, type Send } from "./call.ts";
+import type { Attempt, Channel, Token } from "./channel.ts";
+import { RefusedError } from "./errors.ts";
 import { Cluster, type RingResponse } from "./gen/rejoin/v1/cluster_pb.js";
-import { type Origin, withOrigin } from "./origin.js";
-import { Peer } from "./peer.js";
-import { RetryBudget } from "./retry-budget.js";
-import { type Effect, judge, type Verdict, WRONG_CLUSTER } from "./retry.js";
-import { type Route, Routing, spread } from "./routing.js";
-import { type Placement, TokenIssuer } from "./token-issuer.js";
-import { WaitingTimes } from "./waiting-times.js";
-import type { Write } from "./write-state.js";
+import { type Origin, withOrigin } from "./origin.ts";
+import { Peer } from "./peer.ts";
+import { RetryBudget } from "./retry-budget.ts";
+import { type Effect, judge, type Verdict, WRONG_CLUSTER } from "./retry.ts";
+import { type Route, Routing, spread } from "./routing.ts";
+import { type Placement, TokenIssuer } from "./token-issuer.ts";
+import { WaitingTimes } from "./waiting-times.ts";
+import type { Write } from "./write-state.ts";
 
 const TIMEOUT_MS_DEFAULT = 5_000;
 /** How old the list of members may become while the client is used (Dynamo 6.4). */
@@ -70,12 +70,11 @@ export interface CallPlan extends RequestOptions, Partial<Route> {
 
 /** The end of a request that makes several calls. */
 export class Deadline {
+  readonly signal: AbortSignal | undefined;
   readonly #at: number;
 
-  constructor(
-    timeoutMs: number,
-    readonly signal?: AbortSignal,
-  ) {
+  constructor(timeoutMs: number, signal?: AbortSignal) {
+    this.signal = signal;
     this.#at = performance.now() + timeoutMs;
   }
 

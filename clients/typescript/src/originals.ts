@@ -4,8 +4,8 @@
 // `Digits` refuses it.
 
 import { base64Encode } from "@bufbuild/protobuf/wire";
-import { mayBeRounded } from "./numbers.js";
-import type { Context } from "./values.js";
+import { mayBeRounded } from "./numbers.ts";
+import type { Context } from "./values.ts";
 
 /** As much as a session keeps of documents. */
 const CHARACTERS_MAX = 16 << 20;

@@ -4,8 +4,8 @@
 //
 // Invariant: items are paired by position only if nothing suggests that they were reordered.
 
-import { isEquivalent, normalForm } from "./json-text.js";
-import { Pairs } from "./pairs.js";
+import { isEquivalent, normalForm } from "./json-text.ts";
+import { Pairs } from "./pairs.ts";
 
 /** Beyond this, one look at the whole list is cheaper than one at each touched item. */
 const SINGLE_CHECKS_MAX = 64;

@@ -5,8 +5,8 @@
 //
 // Invariant: wherever `seen` and `edited` agree, the result has the stored text, or nothing if nothing is stored.
 
-import { RefusedError } from "./errors.js";
-import type { Identities } from "./identities.js";
+import { RefusedError } from "./errors.ts";
+import type { Identities } from "./identities.ts";
 import {
   fieldsOf,
   isArray,
@@ -16,12 +16,12 @@ import {
   normalForm,
   objectOf,
   partsOf,
-} from "./json-text.js";
-import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
-import { restoreSpellings } from "./numbers.js";
-import { findOrigins, meaningOf } from "./origins.js";
-import { marksOf, Pairs } from "./pairs.js";
-import { type Doubts, nameOf, type Path } from "./read-back.js";
+} from "./json-text.ts";
+import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
+import { restoreSpellings } from "./numbers.ts";
+import { findOrigins, meaningOf } from "./origins.ts";
+import { marksOf, Pairs } from "./pairs.ts";
+import { type Doubts, nameOf, type Path } from "./read-back.ts";
 
 /** A part of a document. It may be missing on either side. */
 export interface Shown {

@@ -4,10 +4,10 @@
 // only when its calls have ended.
 
 import { Code, ConnectError } from "@connectrpc/connect";
-import { Alarm } from "./alarm.js";
-import type { Channel } from "./channel.js";
-import { statusOf } from "./retry.js";
-import type { WaitingTime } from "./waiting-times.js";
+import { Alarm } from "./alarm.ts";
+import type { Channel } from "./channel.ts";
+import { statusOf } from "./retry.ts";
+import type { WaitingTime } from "./waiting-times.ts";
 
 /** For so long after an answer, a node needs no probe. */
 const SIGN_OF_LIFE_MS = 500;
@@ -40,6 +40,7 @@ export interface Link {
 }
 
 export class Peer {
+  readonly url: string;
   readonly #dial: () => Channel;
   readonly #probeTime: WaitingTime;
   readonly #listeners = new Set<(event: PeerEvent) => void>();
@@ -57,11 +58,8 @@ export class Peer {
   #probe: { state: Probe; stop(): void } | undefined;
   #isClosed = false;
 
-  constructor(
-    readonly url: string,
-    dial: () => Channel,
-    probeTime: WaitingTime,
-  ) {
+  constructor(url: string, dial: () => Channel, probeTime: WaitingTime) {
+    this.url = url;
     this.#dial = dial;
     this.#probeTime = probeTime;
     this.#link = { channel: dial(), calls: 0, answeredAt: -Infinity };

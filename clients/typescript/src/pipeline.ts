@@ -4,12 +4,12 @@
 
 import { type DescMessage, type DescMethodUnary, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { Allowance, type Open } from "./allowance.js";
-import { type Attempt, type Channel, currentToken, type KeyCalls, type Token, withToken } from "./channel.js";
+import { Allowance, type Open } from "./allowance.ts";
+import { type Attempt, type Channel, currentToken, type KeyCalls, type Token, withToken } from "./channel.ts";
 import { Kv } from "./gen/rejoin/v1/kv_pb.js";
 import { PipelineMethod, Pipeline as PipelineService } from "./gen/rejoin/v1/pipeline_pb.js";
-import { NotSent } from "./retry.js";
-import { READY_TIMEOUT_MS, SharedStream } from "./shared-stream.js";
+import { NotSent } from "./retry.ts";
+import { READY_TIMEOUT_MS, SharedStream } from "./shared-stream.ts";
 
 /** Set by `pipeline.proto`. */
 const REOPEN_AFTER_MS = 30_000;

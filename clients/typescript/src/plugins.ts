@@ -3,10 +3,10 @@
 // Runs no plugin. `examples/notes` shows how to run a downloaded resolver in a browser.
 
 import { createClient } from "@connectrpc/connect";
-import type { Upload } from "./channel.js";
+import type { Upload } from "./channel.ts";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
-import type { Nodes, RequestOptions } from "./nodes.js";
+import type { Nodes, RequestOptions } from "./nodes.ts";
 
 /** A node compiles a plugin and checks its laws, which takes far longer than a request. */
 export const PLUGIN_TIMEOUT_MS = 600_000;
@@ -57,8 +57,7 @@ export function downloadResolver(nodes: Nodes, bucket: string, options: RequestO
     const wasm = await concatenate(
       createClient(Plugins, transport).download({ bucket, digest: binding.plugin }, attempt),
     );
-    const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", wasm));
-    const digest = Array.from(hash, (byte) => byte.toString(16).padStart(2, "0")).join("");
+    const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", wasm)).toHex();
     if (digest !== binding.plugin) throw new Error(`the download has the digest ${digest}, expected ${binding.plugin}`);
     return { digest, wasm, params: binding.params };
   });

@@ -2,8 +2,8 @@
 //
 // Invariant: a save without such parts is not decoded.
 
-import { RefusedError } from "./errors.js";
-import { isContainedIn, isEquivalent } from "./json-text.js";
+import { RefusedError } from "./errors.ts";
+import { isContainedIn, isEquivalent } from "./json-text.ts";
 
 /** The names and indexes that lead to a part of a document. */
 export type Path = readonly (string | number)[];

@@ -7,7 +7,7 @@
 
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { RefusedError, type RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { RefusedError, type RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.ts";
 
 /** The attempts of one call, at all nodes together. */
 export const ATTEMPTS_MAX = 16;
@@ -39,11 +39,11 @@ export interface Verdict {
 
 /** An error as a node reports it, in a gRPC status, an item of a batch or an HTTP problem. */
 export class NodeStatus extends Error {
-  constructor(
-    message: string,
-    readonly info: { code: Code; reason: string; metadata: Record<string, string> },
-  ) {
+  readonly info: { code: Code; reason: string; metadata: Record<string, string> };
+
+  constructor(message: string, info: { code: Code; reason: string; metadata: Record<string, string> }) {
     super(message);
+    this.info = info;
   }
 }
 

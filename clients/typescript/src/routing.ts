@@ -3,7 +3,7 @@
 // Invariant: the order affects only speed and which zone counts as local, because any member accepts any request.
 
 import { md5 } from "@noble/hashes/legacy.js";
-import { text } from "./codec.js";
+import { text } from "./codec.ts";
 import type { Owners, RingResponse } from "./gen/rejoin/v1/cluster_pb.js";
 
 /** Members of the client's zone that come before other zones, unless more own the key. Each delays a failover. */

@@ -2,16 +2,16 @@
 //
 // Invariant: a context is sent only with the documents that came with it, and those go as they are stored.
 
-import { randomRequestId } from "./apply.js";
-import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.js";
-import { findDefaults } from "./defaults.js";
-import { RefusedError } from "./errors.js";
+import { randomRequestId } from "./apply.ts";
+import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.ts";
+import { findDefaults } from "./defaults.ts";
+import { RefusedError } from "./errors.ts";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
-import type { Layout } from "./layout.js";
-import { Digits, hasLongInteger } from "./numbers.js";
-import { patch, type Place } from "./patch.js";
-import { type Doubts, readBack } from "./read-back.js";
-import { type Context, contextOf } from "./values.js";
+import type { Layout } from "./layout.ts";
+import { Digits, hasLongInteger } from "./numbers.ts";
+import { patch, type Place } from "./patch.ts";
+import { type Doubts, readBack } from "./read-back.ts";
+import { type Context, contextOf } from "./values.ts";
 
 export interface Save {
   context: Context;
@@ -28,17 +28,20 @@ export interface Save {
 
 /** What a writer has read or written last: no document, one, or siblings. */
 export class Base {
+  readonly context: Context;
+  readonly documents: string[];
+  /** How the application's copy of the first document, or of `{}`, encoded when it was shown, if that is known. */
+  readonly seen: string | undefined;
   /** That of the save from here, so that repeating it after an unknown outcome counts once. */
   #requestId: string | undefined;
   /** Kept for such a repeat too, because a codec's defaults may differ each time. */
   #defaults: string | undefined;
 
-  constructor(
-    readonly context: Context,
-    readonly documents: string[],
-    /** How the application's copy of the first document, or of `{}`, encoded when it was shown, if that is known. */
-    readonly seen?: string,
-  ) {}
+  constructor(context: Context, documents: string[], seen?: string) {
+    this.context = context;
+    this.documents = documents;
+    this.seen = seen;
+  }
 
   get sizeBytes(): number {
     return this.documents.reduce((sum, { length }) => sum + length, this.seen?.length ?? 0);

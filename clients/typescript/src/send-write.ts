@@ -2,11 +2,11 @@
 //
 // Invariant: whatever ends a write that is not settled, its caller gets `UnknownOutcomeError`.
 
-import type { Attempt, Channel } from "./channel.js";
-import { type Description, routeOf } from "./descriptions.js";
+import type { Attempt, Channel } from "./channel.ts";
+import { type Description, routeOf } from "./descriptions.ts";
 import { Quorum } from "./gen/rejoin/v1/kv_pb.js";
-import type { CallPlan, Nodes } from "./nodes.js";
-import type { Issue, Stamp, Write } from "./write-state.js";
+import type { CallPlan, Nodes } from "./nodes.ts";
+import type { Issue, Stamp, Write } from "./write-state.ts";
 
 /** The fields of a write that decide about its token. */
 export interface WriteRequest {

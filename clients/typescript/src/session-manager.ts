@@ -4,7 +4,7 @@
 
 import { Http2SessionManager } from "@connectrpc/connect-node";
 import { type ClientHttp2Stream, constants, type Http2Session } from "node:http2";
-import { NotSent } from "./retry.js";
+import { NotSent } from "./retry.ts";
 
 /** A node accepts so many requests on a connection. Further ones wait here, because Node's queue gives none back. */
 export const STREAMS_MAX = 64;

@@ -4,8 +4,8 @@
 // makes a sibling, and loses nothing.
 
 import { base64Encode } from "@bufbuild/protobuf/wire";
-import type { Base } from "./save.js";
-import type { Context } from "./values.js";
+import type { Base } from "./save.ts";
+import type { Context } from "./values.ts";
 
 const CONTEXTS_MAX = 1024;
 /** Of the documents that saves start from: as much as the contexts can take. */

@@ -5,10 +5,10 @@
 import { setImmediate } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
-import type { Allowance, Open, Output } from "./allowance.js";
-import { type Attempt, REPLY_MIB_MAX } from "./channel.js";
+import type { Allowance, Open, Output } from "./allowance.ts";
+import { type Attempt, REPLY_MIB_MAX } from "./channel.ts";
 import type * as pb from "./gen/rejoin/v1/pipeline_pb.js";
-import { decodeDetails } from "./retry.js";
+import { decodeDetails } from "./retry.ts";
 
 /** These three are set by `pipeline.proto`. */
 export const READY_TIMEOUT_MS = 2_000;

@@ -1,7 +1,7 @@
 // Recognises a value that was copied before a save merged other writers' edits into the document.
 
-import { fieldsOf, isArray, isObject, partsOf } from "./json-text.js";
-import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.js";
+import { fieldsOf, isArray, isObject, partsOf } from "./json-text.ts";
+import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
 
 type Part = string | undefined;
 

@@ -3,7 +3,7 @@
 // Invariant: a token's time is the ring's plus what has passed since. The client's wall clock is never read.
 
 import type { Member, Owners, RingResponse } from "./gen/rejoin/v1/cluster_pb.js";
-import { partitionOf, type Route } from "./routing.js";
+import { partitionOf, type Route } from "./routing.ts";
 
 const DECIDERS = 3;
 /** A time, a random number and the process of each decider, in 64 bits each. */

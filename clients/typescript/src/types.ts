@@ -2,19 +2,21 @@
 //
 // Invariant: a handle never computes a state. An operation that was applied never fails because of its view.
 
-import type { ApplyOptions, Bucket, GetOptions } from "./bucket.js";
-import { RefusedError } from "./errors.js";
-import type { Applied, Key, ReadView } from "./values.js";
+import type { ApplyOptions, Bucket, GetOptions } from "./bucket.ts";
+import { RefusedError } from "./errors.ts";
+import type { Applied, Key, ReadView } from "./values.ts";
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
 
 /** What all types share. A change resolves to the view right after it; to nothing if the caller may not read. */
 export abstract class Handle<View> {
+  /** For deletes and scans. */
+  readonly bucket: Bucket<Json>;
+
   /** @internal */
-  constructor(
-    /** For deletes and scans. */
-    readonly bucket: Bucket<Json>,
-  ) {}
+  constructor(bucket: Bucket<Json>) {
+    this.bucket = bucket;
+  }
 
   /** The view of a key. A missing key reads as zero, empty or `undefined`. Fails with `NO_VIEW` if there is no such view. */
   async get(key: Key, options: GetOptions = {}): Promise<View> {

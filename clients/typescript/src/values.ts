@@ -3,11 +3,11 @@
 // Invariant: siblings never look like one value. The type makes a caller decide what to do with them.
 
 import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
-import { type Codec, text } from "./codec.js";
-import { RefusedError } from "./errors.js";
+import { type Codec, text } from "./codec.ts";
+import { RefusedError } from "./errors.ts";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
-import { encodeJson } from "./json-encoder.js";
-import { Digits } from "./numbers.js";
+import { encodeJson } from "./json-encoder.ts";
+import { Digits } from "./numbers.ts";
 
 /** 1 to 4096 bytes. A string stands for its UTF-8. */
 export type Key = string | Uint8Array;

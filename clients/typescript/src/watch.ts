@@ -5,13 +5,13 @@
 // Invariant: each change of a replica on a member is reported at least once, or a `resync` stands in its place.
 
 import { createClient } from "@connectrpc/connect";
-import type { WatchLease } from "./channel.js";
-import { Coverage } from "./coverage.js";
-import { RefusedError, RejoinError } from "./errors.js";
+import type { WatchLease } from "./channel.ts";
+import { Coverage } from "./coverage.ts";
+import { RefusedError, RejoinError } from "./errors.ts";
 import { type Changed, Kv, type WatchResponse } from "./gen/rejoin/v1/kv_pb.js";
-import { type Nodes, sleep } from "./nodes.js";
-import { backoffMs, judge, NO_SUCH_BUCKET, WRONG_CLUSTER } from "./retry.js";
-import { textOrBytes, type Key } from "./values.js";
+import { type Nodes, sleep } from "./nodes.ts";
+import { backoffMs, judge, NO_SUCH_BUCKET, WRONG_CLUSTER } from "./retry.ts";
+import { textOrBytes, type Key } from "./values.ts";
 
 /** How long a node may take to send the first event of a stream. */
 const START_MS_MAX = 5_000;

@@ -1,13 +1,13 @@
 // The entry point for browsers, and for other platforms that have `fetch`: gRPC-Web and the HTTP API.
 
-import { Client } from "./client.js";
-import { checkNoProxyReadsToken } from "./environment-proxy.js";
-import { GrpcWebChannel } from "./grpc-web.js";
-import { CLUSTER } from "./known-options.js";
-import type { ClusterOptions } from "./nodes.js";
-import { checkOptions, type Known } from "./unknown-options.js";
+import { Client } from "./client.ts";
+import { checkNoProxyReadsToken } from "./environment-proxy.ts";
+import { GrpcWebChannel } from "./grpc-web.ts";
+import { CLUSTER } from "./known-options.ts";
+import type { ClusterOptions } from "./nodes.ts";
+import { checkOptions, type Known } from "./unknown-options.ts";
 
-export * from "./api.js";
+export * from "./api.ts";
 
 export interface ConnectOptions extends ClusterOptions {
   /** Replaces the platform's `fetch`. */

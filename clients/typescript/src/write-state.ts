@@ -4,9 +4,9 @@
 //
 // Invariant: a write that is not settled keeps its token, is not sent again without one, and fails only as unknown.
 
-import type { Channel } from "./channel.js";
-import { type RejoinError, UnknownOutcomeError } from "./errors.js";
-import { judge, NodeStatus, statusOf, TOKEN_UNUSABLE, type Verdict } from "./retry.js";
+import type { Channel } from "./channel.ts";
+import { type RejoinError, UnknownOutcomeError } from "./errors.ts";
+import { judge, NodeStatus, statusOf, TOKEN_UNUSABLE, type Verdict } from "./retry.ts";
 
 const NO_TOKEN = new Uint8Array();
 
@@ -23,6 +23,7 @@ export interface Stamp {
 }
 
 export class Write {
+  readonly sizeBytes: number;
   readonly #issue: Issue | undefined;
   #token: Uint8Array = NO_TOKEN;
   #inFlight: Stamp[] = [];
@@ -31,10 +32,8 @@ export class Write {
   #skipsToken = false;
   #isOver = false;
 
-  constructor(
-    readonly sizeBytes: number,
-    issue?: Issue,
-  ) {
+  constructor(sizeBytes: number, issue?: Issue) {
+    this.sizeBytes = sizeBytes;
     this.#issue = issue;
   }
 

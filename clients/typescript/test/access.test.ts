@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
-import * as grpc from "../src/node.js";
-import * as web from "../src/web.js";
-import { fetchTrusting } from "./fetch.js";
+import * as grpc from "../src/node.ts";
+import * as web from "../src/web.ts";
+import { fetchTrusting } from "./fetch.ts";
 
 const REFUSAL = { name: "RefusedError", reason: "NOT_PERMITTED", message: /admin/ };
 

@@ -5,11 +5,11 @@
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { PassThrough } from "node:stream";
-import * as grpc from "../src/node.js";
-import type { BatchResult, Client, Codec, Key, Read, Session, WatchEvent, Written } from "../src/node.js";
-import * as web from "../src/web.js";
-import { fetchTrusting } from "./fetch.js";
-import { model, STEPS } from "./model.js";
+import * as grpc from "../src/node.ts";
+import type { BatchResult, Client, Codec, Key, Read, Session, WatchEvent, Written } from "../src/node.ts";
+import * as web from "../src/web.ts";
+import { fetchTrusting } from "./fetch.ts";
+import { model, STEPS } from "./model.ts";
 
 /** Its fields depend on `op`. */
 type Request = Record<string, any>;

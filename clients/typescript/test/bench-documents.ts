@@ -3,8 +3,8 @@
 // back another writer's change of a small list, and an *append* adds an item.
 
 import { readFile } from "node:fs/promises";
-import { connect, json, text } from "../src/node.js";
-import { model } from "./model.js";
+import { connect, json, text } from "../src/node.ts";
+import { model } from "./model.ts";
 
 const BYTES = 200_000;
 const CALLS = 3;

@@ -1,6 +1,6 @@
 // Prints the client's CPU time per get, without and with pipelining. `check --bench` runs it.
 
-import { bytes, type Client, connect } from "../src/node.js";
+import { bytes, type Client, connect } from "../src/node.ts";
 
 const KEYS = Array.from({ length: 64 }, (_, caller) => `${caller}`);
 const CALLS = 30;

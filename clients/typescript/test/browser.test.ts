@@ -8,11 +8,11 @@ import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
 import { build } from "esbuild";
 import { chromium } from "playwright-core";
-import { startDevCluster } from "../src/testing.js";
+import { startDevCluster } from "../src/testing.ts";
 
 /** The globals of the page. */
-declare const rejoin: typeof import("../src/web.js");
-declare const client: import("../src/web.js").Client;
+declare const rejoin: typeof import("../src/web.ts");
+declare const client: import("../src/web.ts").Client;
 
 const site = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
 await once(site, "listening");

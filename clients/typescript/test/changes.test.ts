@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import * as rejoin from "../src/node.js";
-import * as web from "../src/web.js";
-import { fetchTrusting } from "./fetch.js";
+import * as rejoin from "../src/node.ts";
+import * as web from "../src/web.ts";
+import { fetchTrusting } from "./fetch.ts";
 
 /** More than two connections carry. */
 const FOLLOWERS = 150;

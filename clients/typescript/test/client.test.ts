@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
-import * as grpc from "../src/node.js";
-import { bytes, json, text } from "../src/node.js";
-import { SharedStream } from "../src/shared-stream.js";
-import * as web from "../src/web.js";
-import { fetchTrusting } from "./fetch.js";
+import * as grpc from "../src/node.ts";
+import { bytes, json, text } from "../src/node.ts";
+import { SharedStream } from "../src/shared-stream.ts";
+import * as web from "../src/web.ts";
+import { fetchTrusting } from "./fetch.ts";
 
 const HOUR_MS = 3_600_000;
 const MAX_PLUGIN = readFileSync(new URL("../../../plugins/bin/max.wasm", import.meta.url));

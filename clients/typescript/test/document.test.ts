@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ApplyOptions, Bucket } from "../src/bucket.js";
-import { type Codec, json, text } from "../src/codec.js";
-import { OpenDocument } from "../src/document.js";
-import { decodeDump } from "../src/dump.js";
-import { RefusedError, UnknownOutcomeError } from "../src/errors.js";
-import type { Read } from "../src/values.js";
+import type { ApplyOptions, Bucket } from "../src/bucket.ts";
+import { type Codec, json, text } from "../src/codec.ts";
+import { OpenDocument } from "../src/document.ts";
+import { decodeDump } from "../src/dump.ts";
+import { RefusedError, UnknownOutcomeError } from "../src/errors.ts";
+import type { Read } from "../src/values.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: the documents have any shape
 type Any = any;

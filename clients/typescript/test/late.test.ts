@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { Code } from "@connectrpc/connect";
-import { runBatch } from "../src/batch.js";
-import type { Attempt, BatchReply, Channel } from "../src/channel.js";
-import { type CallPlan, Nodes, sleep } from "../src/nodes.js";
-import { NodeStatus } from "../src/retry.js";
-import { WaitingTime, WaitingTimes } from "../src/waiting-times.js";
-import { useClock } from "./clock.js";
+import { runBatch } from "../src/batch.ts";
+import type { Attempt, BatchReply, Channel } from "../src/channel.ts";
+import { type CallPlan, Nodes, sleep } from "../src/nodes.ts";
+import { NodeStatus } from "../src/retry.ts";
+import { WaitingTime, WaitingTimes } from "../src/waiting-times.ts";
+import { useClock } from "./clock.ts";
 
 const URLS = ["http://a.invalid", "http://b.invalid", "http://c.invalid"] as const;
 const [A, B, C] = URLS;

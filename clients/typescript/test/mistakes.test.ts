@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
-import { json, text } from "../src/codec.js";
+import { json, text } from "../src/codec.ts";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
-import * as grpc from "../src/node.js";
-import { encodeOperation } from "../src/values.js";
-import * as web from "../src/web.js";
-import { fetchTrusting } from "./fetch.js";
+import * as grpc from "../src/node.ts";
+import { encodeOperation } from "../src/values.ts";
+import * as web from "../src/web.ts";
+import { fetchTrusting } from "./fetch.ts";
 
 const setting = (name: string): string => process.env[name] ?? assert.fail(`${name} is not set`);
 const ca = readFileSync(setting("REJOIN_CA"));

@@ -5,9 +5,9 @@ import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
-import * as rejoin from "../src/node.js";
-import * as web from "../src/web.js";
-import { fetchTrusting } from "./fetch.js";
+import * as rejoin from "../src/node.ts";
+import * as web from "../src/web.ts";
+import { fetchTrusting } from "./fetch.ts";
 
 const ONE = { increment: 1 };
 const FAILED = { reason: "CONDITION_FAILED" };

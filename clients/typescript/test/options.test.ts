@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
-import { Bucket, type WriteOptions } from "../src/bucket.js";
-import { text } from "../src/codec.js";
+import { Bucket, type WriteOptions } from "../src/bucket.ts";
+import { text } from "../src/codec.ts";
 import { ApplyRequestSchema, PutRequestSchema } from "../src/gen/rejoin/v1/kv_pb.js";
-import { GrpcWebChannel } from "../src/grpc-web.js";
-import { Nodes, type RequestOptions } from "../src/nodes.js";
+import { GrpcWebChannel } from "../src/grpc-web.ts";
+import { Nodes, type RequestOptions } from "../src/nodes.ts";
 
 const OPTIONS: Required<Omit<WriteOptions, keyof RequestOptions>> = {
   w: 3,

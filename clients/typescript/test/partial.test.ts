@@ -6,8 +6,8 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import * as grpc from "../src/node.js";
-import * as web from "../src/web.js";
+import * as grpc from "../src/node.ts";
+import * as web from "../src/web.ts";
 
 const CLUSTER = fileURLToPath(new URL("../../conformance/cluster.py", import.meta.url));
 const KEYS = Array.from({ length: 30 }, (_, number) => String(number));

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type Codec, decodeText, encodeText, json } from "../src/codec.js";
-import type { Layout } from "../src/layout.js";
-import { Base } from "../src/save.js";
+import { type Codec, decodeText, encodeText, json } from "../src/codec.ts";
+import type { Layout } from "../src/layout.ts";
+import { Base } from "../src/save.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: the documents have any shape
 type Any = any;

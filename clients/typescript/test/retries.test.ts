@@ -7,16 +7,16 @@ import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { Code, createClient } from "@connectrpc/connect";
-import { runBatch } from "../src/batch.js";
-import { Bucket } from "../src/bucket.js";
-import type { BatchReply } from "../src/channel.js";
-import { text } from "../src/codec.js";
+import { runBatch } from "../src/batch.ts";
+import { Bucket } from "../src/bucket.ts";
+import type { BatchReply } from "../src/channel.ts";
+import { text } from "../src/codec.ts";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
 import { BatchPutResponseSchema } from "../src/gen/rejoin/v1/kv_pb.js";
-import { GrpcChannel } from "../src/grpc.js";
-import { Nodes } from "../src/nodes.js";
-import { RetryBudget } from "../src/retry-budget.js";
-import { NodeStatus } from "../src/retry.js";
+import { GrpcChannel } from "../src/grpc.ts";
+import { Nodes } from "../src/nodes.ts";
+import { RetryBudget } from "../src/retry-budget.ts";
+import { NodeStatus } from "../src/retry.ts";
 
 type Behaviour = (stream: ServerHttp2Stream) => void;
 
@@ -53,7 +53,7 @@ async function serve(t: TestContext, ...behaviours: Behaviour[]) {
   const urls = [];
   for (const number of [0, 1]) {
     const server = createServer({ settings: { maxConcurrentStreams: STREAMS_MAX } }).listen(0, "127.0.0.1");
-    server.on("stream", (stream, headers) => {
+    server.on("stream", (stream: ServerHttp2Stream, headers) => {
       const isProbe = headers[":path"] === "/grpc.health.v1.Health/Check";
       (isProbe ? succeed : behaviours[served.push(number) - 1])?.(stream.on("error", () => {}).resume());
     });

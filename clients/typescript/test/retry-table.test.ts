@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
-import { decodeProblem } from "../src/http-api.js";
-import { Peer } from "../src/peer.js";
-import { judge } from "../src/retry.js";
-import { simulate } from "./stand-ins.js";
+import { decodeProblem } from "../src/http-api.ts";
+import { Peer } from "../src/peer.ts";
+import { judge } from "../src/retry.ts";
+import { simulate } from "./stand-ins.ts";
 
 const TABLE = readFileSync(new URL("../../conformance/retries.jsonl", import.meta.url), "utf8");
 /** By the error's class and whether another attempt follows. */

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { RingResponseSchema } from "../src/gen/rejoin/v1/cluster_pb.js";
-import { type Route, Routing } from "../src/routing.js";
+import { type Route, Routing } from "../src/routing.ts";
 
 test("a request tries three nodes of its zone, and then the other owners", () => {
   const ring = create(RingResponseSchema, {

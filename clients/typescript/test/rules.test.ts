@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { canonical } from "../src/canonical.js";
-import type { Apply, Case, Merge, Shape, Upgrade, Validate, ValidateWrite, View } from "../src/node.js";
-import { connect, edited, record, text, union } from "../src/node.js";
+import { canonical } from "../src/canonical.ts";
+import type { Apply, Case, Merge, Shape, Upgrade, Validate, ValidateWrite, View } from "../src/node.ts";
+import { connect, edited, record, text, union } from "../src/node.ts";
 
 test("a rule gives the same text here as on a node", { timeout: 300_000 }, async (t) => {
   const { REJOIN_NODES = "", REJOIN_CA = "", REJOIN_TOKEN: token } = process.env;

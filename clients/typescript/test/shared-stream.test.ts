@@ -5,14 +5,14 @@ import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { Allowance, type Open, type Output } from "../src/allowance.js";
-import { groupsOf } from "../src/batch.js";
+import { Allowance, type Open, type Output } from "../src/allowance.ts";
+import { groupsOf } from "../src/batch.ts";
 import {
   PipelineCallsRequestSchema,
   PipelineCallsResponseSchema,
   PipelineMethod,
 } from "../src/gen/rejoin/v1/pipeline_pb.js";
-import { SharedStream } from "../src/shared-stream.js";
+import { SharedStream } from "../src/shared-stream.ts";
 
 /** A node behind a proxy that cuts off a request body. */
 function behindBodyLimit(limitBytes: number): Open {

@@ -3,15 +3,15 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { createServer, type Http2Session } from "node:http2";
+import { createServer, type Http2Session, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
-import { Bucket } from "../src/bucket.js";
-import { text } from "../src/codec.js";
-import { GrpcChannel } from "../src/grpc.js";
-import { Nodes } from "../src/nodes.js";
-import { STREAMS_MAX } from "../src/session-manager.js";
+import { Bucket } from "../src/bucket.ts";
+import { text } from "../src/codec.ts";
+import { GrpcChannel } from "../src/grpc.ts";
+import { Nodes } from "../src/nodes.ts";
+import { STREAMS_MAX } from "../src/session-manager.ts";
 
 /** Answers every call with an empty message, except on the connections that are silent. */
 async function serve(t: TestContext) {
@@ -21,7 +21,7 @@ async function serve(t: TestContext) {
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const node = { url, sessions: [] as Http2Session[], silentSessions: 0, puts: 0 };
   server.on("session", (session) => node.sessions.push(session));
-  server.on("stream", (stream, headers) => {
+  server.on("stream", (stream: ServerHttp2Stream, headers) => {
     stream.on("error", () => {}).resume();
     if (headers[":path"]?.endsWith("/Put")) node.puts++;
     if (node.sessions.indexOf(stream.session as Http2Session) < node.silentSessions) return;
@@ -76,7 +76,7 @@ test("an unanswered probe does not keep the process running", { timeout: 60_000 
   frozen.silentSessions = Infinity;
   const program = `import { GrpcChannel } from "${new URL("../src/grpc.ts", import.meta.url)}";
     void new GrpcChannel("${frozen.url}", {}).probe(new AbortController().signal).finally(() => console.log("ended"));`;
-  const command = ["--import", "tsx", "--input-type=module", "--eval", program];
+  const command = ["--input-type=module", "--eval", program];
   const { stdout } = await promisify(execFile)(process.execPath, command, { signal: t.signal });
   assert.equal(stdout, "");
 });

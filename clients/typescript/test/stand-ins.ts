@@ -3,15 +3,15 @@
 import type { TestContext } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, type Transport } from "@connectrpc/connect";
-import type { Attempt, BatchReply, Channel, KeyCalls } from "../src/channel.js";
-import { Client } from "../src/client.js";
-import { text } from "../src/codec.js";
+import type { Attempt, BatchReply, Channel, KeyCalls } from "../src/channel.ts";
+import { Client } from "../src/client.ts";
+import { text } from "../src/codec.ts";
 import { DescribeBucketResponseSchema, type PropertiesSchema } from "../src/gen/rejoin/v1/buckets_pb.js";
 import { RingResponseSchema } from "../src/gen/rejoin/v1/cluster_pb.js";
 import * as kv from "../src/gen/rejoin/v1/kv_pb.js";
-import { type ClusterOptions, sleep } from "../src/nodes.js";
-import { NodeStatus } from "../src/retry.js";
-import { useClock } from "./clock.js";
+import { type ClusterOptions, sleep } from "../src/nodes.ts";
+import { NodeStatus } from "../src/retry.ts";
+import { useClock } from "./clock.ts";
 
 export const RING_TIME_MS = 1_000_000;
 

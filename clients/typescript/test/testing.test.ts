@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { connect, json } from "../src/node.js";
-import { type DevClusterOptions, startDevCluster } from "../src/testing.js";
+import { connect, json } from "../src/node.ts";
+import { type DevClusterOptions, startDevCluster } from "../src/testing.ts";
 
 const RULE = `export const examples = [{ qty: 1 }, { qty: 2 }];
 export const merge = (a, b) => ({ qty: Math.max(a.qty, b.qty) });

@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
-import type { BatchResult } from "../src/batch.js";
-import type { Bucket, WriteOptions } from "../src/bucket.js";
-import { json } from "../src/codec.js";
+import type { BatchResult } from "../src/batch.ts";
+import type { Bucket, WriteOptions } from "../src/bucket.ts";
+import { json } from "../src/codec.ts";
 import { Quorum } from "../src/gen/rejoin/v1/kv_pb.js";
-import { sleep } from "../src/nodes.js";
-import { type Answer, failure, RING_TIME_MS, type Setup, simulate } from "./stand-ins.js";
+import { sleep } from "../src/nodes.ts";
+import { type Answer, failure, RING_TIME_MS, type Setup, simulate } from "./stand-ins.ts";
 
 const UNUSED = { outcome: "unknown", write_token: "unused" };
 const SPENT = { write_token: "spent" };

@@ -13,6 +13,7 @@ const RETRY_MS = 3_000;
 const REFUSED = 400;
 
 export class Cart extends EventTarget {
+  readonly url: string;
   /** The latest save that came back different: another device had changed the cart too. */
   merge: { sent: Items; merged: Items } | undefined;
   /** Whether the last request failed. */
@@ -29,8 +30,9 @@ export class Cart extends EventTarget {
   #isSyncWanted = false;
   #retry: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(readonly url: string) {
+  constructor(url: string) {
     super();
+    this.url = url;
   }
 
   get items(): Items {

@@ -4,7 +4,7 @@
 //
 // Invariant: an accepted edit is put until a node acknowledges it, or the shutdown fails with its document's name.
 
-import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import type {
   afterLoadDocumentPayload,
   beforeHandleMessagePayload,
@@ -13,6 +13,7 @@ import type {
   Extension,
   onConnectPayload,
   onLoadDocumentPayload,
+  onUpgradePayload,
 } from "@hocuspocus/server";
 import type { Bucket } from "rejoin-client";
 import { DocumentReader } from "./reader.ts";
@@ -21,6 +22,8 @@ import { UpdateWriter } from "./writer.ts";
 
 /** The WebSocket close code "service restart". The provider connects again. */
 const RECONNECT = 1012;
+/** Only `onUpgrade` gets a socket. Later hooks find it by this header, which it adds to the request. */
+const SOCKET_HEADER = "x-rejoin-socket";
 
 export interface RejoinOptions {
   /** `client.bucket(name, bytes)`. Close the client after the server is destroyed. */
@@ -46,8 +49,8 @@ export class Rejoin implements Extension {
   readonly #shutdownMs: number;
   /** The connections that this extension has made read-only. */
   readonly #paused = new Set<Connection>();
-  /** The documents that each socket has asked for, and not got yet. */
-  readonly #opening = new Map<Socket, Set<string>>();
+  /** The open sockets by their header, with the documents that each has asked for and not got yet. */
+  readonly #sockets = new Map<string | null, { socket: Duplex; opening: Set<string> }>();
 
   constructor({
     bucket,
@@ -69,14 +72,20 @@ export class Rejoin implements Extension {
     this.#shutdownMs = shutdownMs;
   }
 
-  async onConnect({ request: { socket }, documentName }: onConnectPayload): Promise<void> {
+  async onUpgrade({ request, socket }: onUpgradePayload): Promise<void> {
     if (socket.destroyed) return;
-    if (!this.#opening.has(socket)) socket.once("close", () => this.#opening.delete(socket));
-    this.#opening.set(socket, (this.#opening.get(socket) ?? new Set<string>()).add(documentName));
+    const id = crypto.randomUUID();
+    request.headers[SOCKET_HEADER] = id;
+    this.#sockets.set(id, { socket, opening: new Set() });
+    socket.once("close", () => this.#sockets.delete(id));
   }
 
-  async connected({ request: { socket }, documentName }: connectedPayload): Promise<void> {
-    this.#opening.get(socket)?.delete(documentName);
+  async onConnect({ requestHeaders, documentName }: onConnectPayload): Promise<void> {
+    this.#sockets.get(requestHeaders.get(SOCKET_HEADER))?.opening.add(documentName);
+  }
+
+  async connected({ requestHeaders, documentName }: connectedPayload): Promise<void> {
+    this.#sockets.get(requestHeaders.get(SOCKET_HEADER))?.opening.delete(documentName);
   }
 
   /** Fails if the cluster cannot be read, because an empty document would look like a new one. */
@@ -84,10 +93,8 @@ export class Rejoin implements Extension {
     try {
       await this.#reader.load(documentName, document);
     } catch (error) {
-      // Hocuspocus abandons the document, with the timer of its awareness still running.
-      document.destroy();
-      // It would also tell the editors that their login has failed. After a lost connection they try again instead.
-      for (const [socket, names] of this.#opening) if (names.has(documentName)) socket.destroy();
+      // Hocuspocus would tell the editors that their login has failed. After a lost connection they try again instead.
+      for (const { socket, opening } of this.#sockets.values()) if (opening.has(documentName)) socket.destroy();
       throw error;
     }
     document.on("update", (update: Uint8Array, origin: unknown) => {

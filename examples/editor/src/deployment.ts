@@ -30,9 +30,8 @@ export class Deployment {
 
   async startServers(): Promise<void> {
     const { nodes } = this.cluster;
-    const execArgv = ["--import", import.meta.resolve("tsx")];
     this.#servers = [nodes.slice(0, 2), nodes.slice(2)].map((side) =>
-      fork(new URL("server.ts", import.meta.url), [BUCKET, ...side], { execArgv }),
+      fork(new URL("server.ts", import.meta.url), [BUCKET, ...side], { execArgv: [] }),
     );
     this.state.servers = await Promise.all(this.#servers.map(urlOf));
   }

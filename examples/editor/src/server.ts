@@ -19,7 +19,7 @@ const server = new Server({ extensions: [new Rejoin({ bucket: documents })] });
 const stopRequested = new Promise((resolve) => {
   for (const event of ["SIGINT", "SIGTERM", "disconnect"]) process.on(event, resolve);
 });
-// `server.listen()` would also handle the signals, but it ignores its `address` and listens on every interface.
+// `server.listen()` would also handle the signals, but not the end of the parent process.
 server.httpServer.listen(0, "127.0.0.1", () => process.send?.(`ws://127.0.0.1:${server.address.port}`));
 
 await stopRequested;

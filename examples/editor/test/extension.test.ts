@@ -16,7 +16,6 @@ import { Server } from "@hocuspocus/server";
 import { type Bucket, bytes, connect, UnknownOutcomeError } from "rejoin-client";
 import { Buckets } from "rejoin-client/proto/buckets";
 import { startDevCluster } from "rejoin-client/testing";
-import { WebSocket } from "ws";
 import { applyUpdate, Doc, encodeStateAsUpdate, encodeStateVector, UndoManager } from "yjs";
 import { Rejoin, type RejoinOptions } from "../extension/index.ts";
 import { eventually, WAIT_MS_MAX } from "./waiting.ts";
@@ -35,7 +34,7 @@ after(async () => {
 
 test("without its bucket, a server says what to run", async () => {
   const server = fileURLToPath(new URL("../src/server.ts", import.meta.url));
-  const command = ["--import", import.meta.resolve("tsx"), server, "documents", ...cluster.nodes];
+  const command = [server, "documents", ...cluster.nodes];
   await assert.rejects(promisify(execFile)(process.execPath, command, { timeout: WAIT_MS_MAX }), {
     stderr: /no bucket documents; run `rejoin deploy buckets.toml`/,
   });
@@ -264,7 +263,7 @@ async function setUp(t: TestContext, options: Partial<RejoinOptions> = {}) {
   });
 
   function newEditor(): HocuspocusProvider {
-    const websocketProvider = new HocuspocusProviderWebsocket({ url, WebSocketPolyfill: WebSocket });
+    const websocketProvider = new HocuspocusProviderWebsocket({ url });
     const editor = new HocuspocusProvider({ websocketProvider, name: NAME });
     editors.push(editor);
     editor.attach();

@@ -74,7 +74,7 @@ async function render(): Promise<void> {
 
 async function fingerprintOf(document: Uint8Array): Promise<string> {
   const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", document.slice()));
-  return Array.from(hash.subarray(0, 6), (byte) => byte.toString(16).padStart(2, "0")).join("");
+  return hash.subarray(0, 6).toHex();
 }
 
 function find<E extends HTMLElement>(selector: string): E {

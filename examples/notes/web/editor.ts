@@ -21,13 +21,14 @@ export function readDocument(document: Uint8Array): Note {
 }
 
 export class Editor {
+  readonly #inputs: Inputs;
+  readonly #onEdit: (id: string, document: Uint8Array) => void;
   #open: { id: string; note: Automerge.Doc<Note> } | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(
-    private readonly inputs: Inputs,
-    private readonly onEdit: (id: string, document: Uint8Array) => void,
-  ) {
+  constructor(inputs: Inputs, onEdit: (id: string, document: Uint8Array) => void) {
+    this.#inputs = inputs;
+    this.#onEdit = onEdit;
     for (const input of Object.values(inputs)) {
       input.addEventListener("input", () => {
         clearTimeout(this.#timer);
@@ -39,11 +40,11 @@ export class Editor {
   /** Hands what was typed to `onEdit` now. */
   save(): void {
     const open = this.#open;
-    if (!open || FIELDS.every((field) => open.note[field] === this.inputs[field].value)) return;
+    if (!open || FIELDS.every((field) => open.note[field] === this.#inputs[field].value)) return;
     open.note = Automerge.change(open.note, (draft) => {
-      for (const field of FIELDS) Automerge.updateText(draft, [field], this.inputs[field].value);
+      for (const field of FIELDS) Automerge.updateText(draft, [field], this.#inputs[field].value);
     });
-    this.onEdit(open.id, Automerge.save(open.note));
+    this.#onEdit(open.id, Automerge.save(open.note));
   }
 
   /** Opens a note, or adds what is new in `document` to the open one. */
@@ -51,12 +52,12 @@ export class Editor {
     this.save();
     const old = this.#open?.id === id ? this.#open.note : undefined;
     const cursors = FIELDS.map(
-      (field) => old && Automerge.getCursor(old, [field], this.inputs[field].selectionEnd ?? 0),
+      (field) => old && Automerge.getCursor(old, [field], this.#inputs[field].selectionEnd ?? 0),
     );
     const note = old ? Automerge.loadIncremental(old, document) : Automerge.load<Note>(document);
     this.#open = { id, note };
     for (const [index, field] of FIELDS.entries()) {
-      const [input, cursor] = [this.inputs[field], cursors[index]];
+      const [input, cursor] = [this.#inputs[field], cursors[index]];
       if (input.value === note[field]) continue;
       input.value = note[field];
       if (cursor) input.selectionStart = input.selectionEnd = Automerge.getCursorPosition(note, [field], cursor);

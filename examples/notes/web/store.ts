@@ -20,13 +20,14 @@ export interface StoredNote {
 
 /** Fires `change` after any tab has changed a note. */
 export class Store extends EventTarget {
+  readonly #database: IDBDatabase;
+  readonly #merge: Merge;
   readonly #tabs = new BroadcastChannel(NOTES);
 
-  private constructor(
-    private readonly database: IDBDatabase,
-    private readonly merge: Merge,
-  ) {
+  private constructor(database: IDBDatabase, merge: Merge) {
     super();
+    this.#database = database;
+    this.#merge = merge;
     this.#tabs.onmessage = () => this.dispatchEvent(new Event("change"));
   }
 
@@ -37,11 +38,11 @@ export class Store extends EventTarget {
   }
 
   all(): Promise<StoredNote[]> {
-    return resultOf(this.database.transaction(NOTES).objectStore(NOTES).getAll());
+    return resultOf(this.#database.transaction(NOTES).objectStore(NOTES).getAll());
   }
 
   get(id: string): Promise<StoredNote | undefined> {
-    return resultOf(this.database.transaction(NOTES).objectStore(NOTES).get(id));
+    return resultOf(this.#database.transaction(NOTES).objectStore(NOTES).get(id));
   }
 
   addEdit(id: string, document: Uint8Array): Promise<void> {
@@ -58,11 +59,11 @@ export class Store extends EventTarget {
   }
 
   async #update(id: string, added: Uint8Array[], change: (note: Omit<StoredNote, "document">) => Partial<StoredNote>) {
-    const transaction = this.database.transaction(NOTES, "readwrite");
+    const transaction = this.#database.transaction(NOTES, "readwrite");
     const notes = transaction.objectStore(NOTES);
     const old: StoredNote | undefined = await resultOf(notes.get(id));
     const note = old ?? { id, context: "", edits: 0, editsUploaded: 0 };
-    notes.put({ ...note, ...change(note), document: this.merge(id, old ? [old.document, ...added] : added) });
+    notes.put({ ...note, ...change(note), document: this.#merge(id, old ? [old.document, ...added] : added) });
     await new Promise((resolve, reject) => {
       transaction.oncomplete = resolve;
       transaction.onabort = () => reject(transaction.error);

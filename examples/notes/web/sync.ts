@@ -14,6 +14,8 @@ const RETRY_MS = 3_000;
 
 /** Fires `change` when `isOnline` or `failures` may have changed. */
 export class Sync extends EventTarget {
+  readonly #config: Config;
+  readonly #store: Store;
   /** Takes effect with `restart`. */
   isPaused = false;
   #bucket: Promise<Bucket<Uint8Array>> | undefined;
@@ -30,11 +32,10 @@ export class Sync extends EventTarget {
   /** The notes to get after each page, because their download has failed and the feed does not repeat it. */
   readonly #unread = new Set<string>();
 
-  constructor(
-    private readonly config: Config,
-    private readonly store: Store,
-  ) {
+  constructor(config: Config, store: Store) {
     super();
+    this.#config = config;
+    this.#store = store;
     // Also for the edits of other tabs, which may be closed before they have uploaded them.
     store.addEventListener("change", () => this.#queueUpload());
   }
@@ -59,7 +60,7 @@ export class Sync extends EventTarget {
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
-    const collection = this.config.notebook;
+    const collection = this.#config.notebook;
     while (!signal.aborted) {
       try {
         const bucket = await this.#connect();
@@ -99,10 +100,10 @@ export class Sync extends EventTarget {
     if (read.kind === "absent") return;
     const documents = read.kind === "value" ? [read.value] : read.siblings.map(({ value }) => value);
     try {
-      if ((await this.store.get(id))?.context === read.context) return;
+      if ((await this.#store.get(id))?.context === read.context) return;
       // This throws for a value that is no document. Once stored, it would keep the page from showing any note.
       for (const document of documents) readDocument(document);
-      await this.store.addDownload(id, documents, read.context);
+      await this.#store.addDownload(id, documents, read.context);
     } catch (error) {
       this.#unusable.set(id, String(error));
       // The device's storage has failed, and may work later.
@@ -119,7 +120,7 @@ export class Sync extends EventTarget {
       clearTimeout(this.#retry);
       if (this.isPaused) return;
       try {
-        for (const note of await this.store.all()) {
+        for (const note of await this.#store.all()) {
           if (isUploaded(note)) this.#refused.delete(note.id);
           else if (this.#refused.get(note.id)?.edits !== note.edits) await this.#upload(note);
         }
@@ -138,7 +139,7 @@ export class Sync extends EventTarget {
     try {
       // No read first: the cluster merges the document with whatever its context does not cover.
       await bucket.put(this.#keyOf(note.id), note.document, { context: note.context });
-      await this.store.markUploaded(note);
+      await this.#store.markUploaded(note);
     } catch (error) {
       if (!(error instanceof RefusedError) || error.reason === "NO_SUCH_BUCKET") throw error;
       // The device may have the note from another key or bucket.
@@ -148,12 +149,12 @@ export class Sync extends EventTarget {
   }
 
   #keyOf(id: string): string {
-    return `${this.config.notebook}/${id}`;
+    return `${this.#config.notebook}/${id}`;
   }
 
   #connect(): Promise<Bucket<Uint8Array>> {
-    return (this.#bucket ??= connect({ nodes: this.config.nodes }).then(
-      (client) => client.bucket(this.config.bucket, bytes),
+    return (this.#bucket ??= connect({ nodes: this.#config.nodes }).then(
+      (client) => client.bucket(this.#config.bucket, bytes),
       (error) => {
         this.#bucket = undefined;
         throw error;

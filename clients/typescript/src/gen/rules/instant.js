@@ -6,8 +6,7 @@
 const NUMERIC =
   /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:(?:Z|UTC|GMT|([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5}| [+-]\d+)?)(?:\[[\w/+-]+\])?)?)?$/i;
 /** As in mail and HTTP headers, and as `String(date)` prints it. */
-const WORDED =
-  /^(?:\w{3},? )?(?:\d\d? [A-Z][a-z]{2}|[A-Z][a-z]{2} \d\d?) \d{4} \d\d:\d\d:\d\d (?:GMT|UTC|(?:GMT)?[+-]\d{4})(?: \([^()]*\))?$/;
+const WORDED = /^(?:\w{3},? )?(?:\d\d? [A-Z][a-z]{2}|[A-Z][a-z]{2} \d\d?) \d{4} \d\d:\d\d:\d\d (?:GMT|UTC|(?:GMT)?[+-]\d{4})(?: \([^()]*\))?$/;
 /** The calendar repeats after 400 years. Adding them keeps `Date.UTC` from reading the year 1 as 1901. */
 const CYCLE_YEARS = 400;
 const CYCLE_MS = 146_097 * 86_400_000;
@@ -35,8 +34,7 @@ export function instant(text) {
   const second = Number(parts[6] ?? 0);
   const zoneHours = Number(parts[9] ?? 0);
   const zoneMinutes = Number(parts[10] ?? 0);
-  const isDay =
-    month >= 0 && month < 12 && day >= 1 && (day <= 28 || Date.UTC(year, month, day) < Date.UTC(year, month + 1, 1));
+  const isDay = month >= 0 && month < 12 && day >= 1 && (day <= 28 || Date.UTC(year, month, day) < Date.UTC(year, month + 1, 1));
   if (!isDay || hour > 23 || minute > 59 || second > 60 || zoneHours > 23 || zoneMinutes > 59) return undefined;
   const offset = (parts[8] === "-" ? -1 : 1) * (zoneHours * 60 + zoneMinutes);
   return [Date.UTC(year, month, day, hour, minute - offset, second) - CYCLE_MS, parts[7] ? Number(`.${parts[7]}`) : 0];

@@ -5,7 +5,7 @@
 // Invariant: siblings that merge have one result in every order and grouping. No rule discards a value that an inner rule could
 // have refused.
 
-import { canonical } from "../../canonical.js";
+import { canonical } from "../../canonical.ts";
 import { anyInstant, inSeconds, instant, isRecent, RECENT_SECONDS_MIN, sortable } from "./instant.js";
 
 /**
@@ -83,11 +83,7 @@ export const union = rule({
 export const same = equality(() => "`same` keeps both");
 
 /** The value of the later save, in a bucket that merges edits. The node picks it, so as a function this is like `same`. */
-export const latest = equality(
-  () =>
-    "`latest` cannot tell which was saved later; only a bucket with `--edits` can, and not inside a function of your own",
-  "latest",
-);
+export const latest = equality(() => "`latest` cannot tell which was saved later; only a bucket with `--edits` can, and not inside a function of your own", "latest");
 
 /** The side that changed the value since the ancestor. Two different changes keep the siblings. */
 export const edited = rule({ kind: "edited", layout: "auto", join: joinEdited });
@@ -108,8 +104,7 @@ export function steps(...names) {
   if (!all.length || ranks.size < all.length || !all.every(isScalar)) {
     throw new TypeError('`steps` takes each step once, as in steps("placed", "paid")');
   }
-  const rankOf = (/** @type {any} */ value) =>
-    ranks.get(value) ?? refuse(`is ${brief(value)}, which \`steps\` does not list`);
+  const rankOf = (/** @type {any} */ value) => ranks.get(value) ?? refuse(`is ${brief(value)}, which \`steps\` does not list`);
   return rule({ kind: "steps", steps: all, join: (a, b) => (rankOf(a) < rankOf(b) ? b : a) });
 }
 
@@ -119,8 +114,7 @@ export function steps(...names) {
  * @returns {Rule}
  */
 export function newest(field, /** @type {never[]} */ ...rest) {
-  if (typeof field !== "string" || rest.length)
-    throw new TypeError('`newest` takes the name of one field, as in newest("changedAt")');
+  if (typeof field !== "string" || rest.length) throw new TypeError('`newest` takes the name of one field, as in newest("changedAt")');
   return rule({
     kind: "newest",
     field,
@@ -130,12 +124,8 @@ export function newest(field, /** @type {never[]} */ ...rest) {
       if (a === b) return a;
       const second = timeOf(b, field);
       // A number may be a version or a bid.
-      if (first.length !== second.length)
-        refuse(`has ${brief(field)} as a number in one sibling and as a timestamp in another`);
-      const byTime =
-        first.length === 1
-          ? unixOrder(first[0] ?? 0, second[0] ?? 0, field)
-          : order(first[0], second[0]) || order(first[1], second[1]);
+      if (first.length !== second.length) refuse(`has ${brief(field)} as a number in one sibling and as a timestamp in another`);
+      const byTime = first.length === 1 ? unixOrder(first[0] ?? 0, second[0] ?? 0, field) : order(first[0], second[0]) || order(first[1], second[1]);
       return (byTime || order(canonical(a), canonical(b))) < 0 ? b : a;
     },
   });
@@ -149,9 +139,7 @@ export function newest(field, /** @type {never[]} */ ...rest) {
  */
 export function record(fields, others = unnamed) {
   if (!isObject(fields)) throw new TypeError("`record` takes an object of rules, as in record({ tags: union })");
-  const named = new Map(
-    Object.entries(fields).map(([name, field]) => [name, definitionOf(field, `the rule for ${brief(name)}`)]),
-  );
+  const named = new Map(Object.entries(fields).map(([name, field]) => [name, definitionOf(field, `the rule for ${brief(name)}`)]));
   return rule(recordOf(named, definitionOf(others, "the second argument of `record`")));
 }
 
@@ -171,17 +159,13 @@ export function each(inner) {
  * @returns {Rule}
  */
 export function byId(field, item) {
-  if (typeof field !== "string")
-    throw new TypeError('`byId` takes the name of a field and a rule, as in byId("id", newest("at"))');
+  if (typeof field !== "string") throw new TypeError('`byId` takes the name of a field and a rule, as in byId("id", newest("at"))');
   const given = definitionOf(item, "the second argument of `byId`");
   if (["extreme", "time", "steps", "union", "byId"].includes(given.kind)) {
     throw new TypeError('the rule of `byId` merges whole objects, as in byId("id", record({ count: max }))');
   }
   // The id need not fit the rule of the other fields.
-  const inner =
-    given.fields && given.inner
-      ? recordOf(new Map(given.fields).set(field, definitionOf(same, "")), given.inner)
-      : given;
+  const inner = given.fields && given.inner ? recordOf(new Map(given.fields).set(field, definitionOf(same, "")), given.inner) : given;
   return rule({
     kind: "byId",
     field,
@@ -190,9 +174,7 @@ export function byId(field, item) {
       expect("array", a, b, "byId");
       const first = indexed(a, field);
       const second = a === b ? first : indexed(b, field);
-      const before = new Map(
-        Array.isArray(ancestor) ? ancestor.map((old) => [canonical(part(old, field) ?? null), old]) : [],
-      );
+      const before = new Map(Array.isArray(ancestor) ? ancestor.map((old) => [canonical(part(old, field) ?? null), old]) : []);
       const merged = sorted([...a, ...b].map((object) => object[field])).map((id) => {
         const text = canonical(id);
         try {
@@ -214,19 +196,13 @@ export function byId(field, item) {
  */
 export function definitionOf(given, what) {
   if (isObject(given)) throw new TypeError(`${what} is an object; write record({…}) around it`);
-  if (typeof given !== "function")
-    throw new TypeError(`${what} must be a rule, such as \`max\`, or a function of two values`);
-  if ([steps, newest, record, each, byId].includes(given))
-    throw new TypeError(`${what} needs its arguments: ${given.name}(…)`);
-  if (given === Math.max || given === Math.min)
-    throw new TypeError(`${what} is Math.${given.name}; import \`${given.name}\` instead`);
+  if (typeof given !== "function") throw new TypeError(`${what} must be a rule, such as \`max\`, or a function of two values`);
+  if ([steps, newest, record, each, byId].includes(given)) throw new TypeError(`${what} needs its arguments: ${given.name}(…)`);
+  if (given === Math.max || given === Math.min) throw new TypeError(`${what} is Math.${given.name}; import \`${given.name}\` instead`);
   /** @type {Definition["join"]} */
   const join = (a, b, ancestor, call) => {
     // The function may change one argument while it reads the other.
-    const merged = given(a, a === b && typeof b === "object" ? structuredClone(b) : b, {
-      ...call,
-      ancestor: ancestor ?? undefined,
-    });
+    const merged = given(a, a === b && typeof b === "object" ? structuredClone(b) : b, { ...call, ancestor: ancestor ?? undefined });
     if (merged === undefined) throw new TypeError(`${what} returned nothing`);
     if (merged === null) refuse("was merged to null by your function, which would discard both sides");
     return merged;
@@ -275,16 +251,8 @@ function extreme(name, sign) {
       if (a === b) return a;
       if (typeof a === "string") return sign * (order(sortable(a), sortable(b)) || order(a, b)) > 0 ? a : b;
       // Small numbers are no times, and the calls cost more than this check.
-      if (
-        a >= RECENT_SECONDS_MIN &&
-        order(inSeconds(a), inSeconds(b)) * order(a, b) < 0 &&
-        isRecent(a) &&
-        isRecent(b) &&
-        !usage.isDataType
-      ) {
-        refuse(
-          `is ${both(a, b)}, which look like times in different units; for times, use \`${name}Time\` instead of \`${name}\``,
-        );
+      if (a >= RECENT_SECONDS_MIN && order(inSeconds(a), inSeconds(b)) * order(a, b) < 0 && isRecent(a) && isRecent(b) && !usage.isDataType) {
+        refuse(`is ${both(a, b)}, which look like times in different units; for times, use \`${name}Time\` instead of \`${name}\``);
       }
       return sign * (order(a, b) || order(canonical(a), canonical(b))) > 0 ? a : b;
     },
@@ -294,29 +262,21 @@ function extreme(name, sign) {
 /** @type {(name: string, sign: number) => Rule} */
 function extremeTime(name, sign) {
   const read = (/** @type {unknown} */ value) =>
-    anyInstant(value) ??
-    refuse(`is ${brief(value)}, and \`${name}\` takes a Unix time or one such as "2026-01-15T10:00:00Z"`);
+    anyInstant(value) ?? refuse(`is ${brief(value)}, and \`${name}\` takes a Unix time or one such as "2026-01-15T10:00:00Z"`);
   return rule({
     kind: "time",
     join(a, b) {
       const first = read(a);
       if (a === b) return a;
       const second = read(b);
-      return sign * (order(first[0], second[0]) || order(first[1], second[1]) || order(canonical(a), canonical(b))) > 0
-        ? a
-        : b;
+      return sign * (order(first[0], second[0]) || order(first[1], second[1]) || order(canonical(a), canonical(b))) > 0 ? a : b;
     },
   });
 }
 
 /** @type {(advice: (value: unknown) => string, layout?: Definition["layout"]) => Rule} */
 function equality(advice, layout) {
-  return rule({
-    kind: "same",
-    layout,
-    keepsScalars: true,
-    join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)),
-  });
+  return rule({ kind: "same", layout, keepsScalars: true, join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)) });
 }
 
 /** @type {Definition["join"]} */
@@ -325,8 +285,7 @@ function joinEdited(a, b, ancestor, call) {
   const first = editOf(a, ancestor);
   const second = editOf(b, ancestor);
   if (first !== second) return first > second ? a : b;
-  if (call.ancestor === undefined)
-    refuse(`is ${both(a, b)}, and \`edited\` has no ancestor that shows which is the change`);
+  if (call.ancestor === undefined) refuse(`is ${both(a, b)}, and \`edited\` has no ancestor that shows which is the change`);
   if (!isObject(a) || !isObject(b)) refuse(`was changed to ${both(a, b)}`);
   return recordOf(new Map(), definitionOf(edited, "")).join(a, b, ancestor, call);
 }
@@ -393,12 +352,7 @@ function timeOf(object, field) {
   if (typeof time === "number" || typeof time === "bigint") return [time];
   // Protobuf's JSON has 64-bit integers as strings.
   const read = typeof time === "string" && (instant(time) ?? (/^\d{1,40}$/.test(time) && [BigInt(time)]));
-  return (
-    read ||
-    refuse(
-      `has ${brief(time)} as ${brief(field)}, and \`newest\` takes a number or a time such as "2026-01-15T10:00:00Z"`,
-    )
-  );
+  return read || refuse(`has ${brief(time)} as ${brief(field)}, and \`newest\` takes a number or a time such as "2026-01-15T10:00:00Z"`);
 }
 
 /**
@@ -409,9 +363,7 @@ function unixOrder(a, b, field) {
   const bySize = order(a, b);
   const byTime = order(inSeconds(a), inSeconds(b)) || bySize;
   if (byTime === bySize || usage.isDataType || (isRecent(a) && isRecent(b))) return byTime;
-  return refuse(
-    `has ${both(a, b)} as ${brief(field)}, which may be times in different units; write all times in one unit, or as timestamps`,
-  );
+  return refuse(`has ${both(a, b)} as ${brief(field)}, which may be times in different units; write all times in one unit, or as timestamps`);
 }
 
 /**
@@ -432,12 +384,8 @@ function sorted(values) {
     hasBigInts ||= type === "bigint";
   }
   const constants = [null, false, true].filter((constant) => values.includes(constant));
-  const ascending = hasBigInts
-    ? numbers.sort((a, b) => (a < b ? -1 : a > b ? 1 : order(typeof a, typeof b)))
-    : new Float64Array(numbers).sort();
-  const scalars = [...constants, ...ascending, ...strings.sort()].filter(
-    (value, index, all) => index === 0 || value !== all[index - 1],
-  );
+  const ascending = hasBigInts ? numbers.sort((a, b) => (a < b ? -1 : a > b ? 1 : order(typeof a, typeof b))) : new Float64Array(numbers).sort();
+  const scalars = [...constants, ...ascending, ...strings.sort()].filter((value, index, all) => index === 0 || value !== all[index - 1]);
   return scalars.concat([...byText.keys()].sort().map((text) => byText.get(text)));
 }
 
@@ -464,9 +412,7 @@ export function isObject(value) {
 
 /** @type {(value: unknown) => boolean} */
 function isScalar(value) {
-  return (
-    typeof value === "string" || typeof value === "number" || typeof value === "boolean" || typeof value === "bigint"
-  );
+  return typeof value === "string" || typeof value === "number" || typeof value === "boolean" || typeof value === "bigint";
 }
 
 /** @type {(object: any, name: string) => unknown} */
@@ -476,8 +422,7 @@ export function part(object, name) {
 
 /** @type {(kind: string, a: unknown, b: unknown, name: string) => void} */
 function expect(kind, a, b, name) {
-  if (kindOf(a) !== kind || kindOf(b) !== kind)
-    refuse(`is ${brief(kindOf(a) === kind ? b : a)}, and \`${name}\` takes an ${kind}`);
+  if (kindOf(a) !== kind || kindOf(b) !== kind) refuse(`is ${brief(kindOf(a) === kind ? b : a)}, and \`${name}\` takes an ${kind}`);
 }
 
 /**
