@@ -14,12 +14,8 @@ const { transpile } = await import(pathToFileURL(createRequire(import.meta.url).
 
 const CORE_MODULE_HEADER = Buffer.from('\0asm\x01\0\0\0')
 const IMPORTS = { 'rejoin:plugin/log': { emit () {} } }
-// Appended to jco's output. That code tries `WebAssembly.promising` for each export of each instance and falls back to the plain
-// function. In Node 20, which lacks it, these exceptions take most of the time. The name keeps the data URL out of stack traces.
-const EPILOGUE = `
-const WebAssembly = Object.create(globalThis.WebAssembly)
-WebAssembly.promising ??= (plain) => plain
-//# sourceURL=plugin.js`
+// Appended to jco's output. The name keeps the data URL out of stack traces.
+const EPILOGUE = '\n//# sourceURL=plugin.js'
 const deadline = () => ({ deadline: Date.now() + 60_000 })
 
 // A compiled resolver with the params of its binding.
