@@ -225,7 +225,8 @@ pub fn of_repeat(status: Status) -> Status {
     if item.outcome != Outcome::NotStored.as_str() || !item.write_token.is_empty() {
         return status;
     }
-    let more = "; another attempt with this write token may be stored";
+    let more =
+        "; another attempt with this write token may be stored, so keep the token if you retry";
     with_token(&status, "unused", Outcome::Unknown, more)
 }
 

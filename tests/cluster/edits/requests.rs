@@ -1,7 +1,7 @@
 //! The forms of a save, and what is refused.
 
 use super::lists::{AT_MOST_THREE, List, Read, assert_fails, printed, push};
-use crate::harness::{Harness, getting, until};
+use crate::harness::{Harness, getting, putting, until};
 use crate::security::access::callers::Kind;
 use crate::validators::forum::{Forum, assert_refused};
 use rejoin_core::limits::VALUE_BYTES_MAX;
@@ -14,6 +14,18 @@ async fn lists(options: &str) -> (Harness, List) {
         .await;
     let list = List::new(&harness, 0, "lists");
     (harness, list)
+}
+
+#[tokio::test]
+async fn repeated_put_counts_no_sibling_once_its_document_is_deleted() {
+    let (harness, _) = lists("").await;
+    let node = harness.nodes().await.remove(0);
+    let mut put = putting("lists", "k", r#"{"milk": 1}"#);
+    put.request_id = "once".into();
+    let first = node.try_put(put.clone()).await.expect("the put");
+    assert_eq!(first.siblings, 1);
+    harness.edit("delete lists k").await;
+    assert_eq!(node.try_put(put).await.expect("the repeat").siblings, 0);
 }
 
 #[tokio::test]

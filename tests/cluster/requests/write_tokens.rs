@@ -69,6 +69,42 @@ async fn refusal(node: &Node, put: proto::PutRequest, code: Code, reason: &str) 
 }
 
 #[tokio::test]
+async fn a_repeat_of_a_stored_put_is_not_refused_by_a_later_validator() {
+    let harness = Harness::of(3).await;
+    let nodes = create_buckets(&harness).await;
+    let with_id = |key: &str| proto::PutRequest {
+        request_id: "once".into(),
+        w: Some(3),
+        ..putting("notes", key, "value")
+    };
+    let mut stored = Vec::new();
+    for put in [with_id("a"), put_with_token(&nodes[0], "b").await] {
+        let first = nodes[0].try_put(put.clone()).await.expect("the put");
+        stored.push((put, first.dot));
+    }
+    nodes[0].push_file("cart-validator.wasm").await;
+    harness
+        .edit("bucket set notes --validator cart-validator")
+        .await;
+    harness.all_agree().await;
+
+    for node in &nodes {
+        for (put, dot) in &stored {
+            let repeat = node.try_put(put.clone()).await.expect("a repeat");
+            assert_eq!(&repeat.dot, dot);
+        }
+        for put in [with_id("c"), put_with_token(node, "d").await] {
+            let code = Code::FailedPrecondition;
+            let [_, outcome] = refusal(node, put, code, "REFUSED_BY_VALIDATOR").await;
+            assert_eq!(outcome, "not-stored");
+        }
+    }
+    for key in ["c", "d"] {
+        assert_eq!(texts(&nodes[0].get("notes", key).await), NOTHING);
+    }
+}
+
+#[tokio::test]
 async fn a_write_repeated_at_every_node_is_stored_once_and_undoes_no_later_write() {
     let harness = shared::cluster().await;
     let nodes = create_buckets(&harness).await;

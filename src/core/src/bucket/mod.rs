@@ -24,6 +24,7 @@ mod grants;
 mod guests;
 pub mod history;
 mod kind;
+mod kind_queries;
 mod level;
 mod merge_off;
 mod quorums;

@@ -43,7 +43,6 @@ use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::ring::member::Member;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokens::RepeatedWrite;
 
 /// The nodes of [`Layout::hasty`].
 pub const NODES: usize = 5;
@@ -53,6 +52,15 @@ pub const TIMEOUT_MS: u64 = 300;
 pub const RUN_MS_MAX: u64 = 600_000;
 /// How far a clock may be off.
 pub const SKEW_MS: i64 = 50;
+
+type Attempted = Result<Box<PutReply>, PutError>;
+
+/// A write with a token, until both its attempts have ended.
+struct RepeatedWrite {
+    request: Box<PutRequest>,
+    ends_ms: u64,
+    outcomes: Vec<Attempted>,
+}
 
 pub struct Service {
     pub cluster: Cluster<Cue>,

@@ -2,9 +2,9 @@
 //!
 //! Invariant: the workload gets one outcome for its write, after both attempts have ended.
 
-use super::{Cue, Outcome, Service, is_unknown};
+use super::{Attempted, Cue, Outcome, RepeatedWrite, Service, is_unknown};
 use rand::RngExt as _;
-use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Rejection};
+use rejoin_core::coordinator::request::{PutError, PutRequest, Rejection};
 use rejoin_core::coordinator::scope::{ReplicaScope, ScopeKind};
 use rejoin_core::coordinator::token::{TokenUse, WriteToken};
 use rejoin_core::machine::event::Event;
@@ -14,15 +14,6 @@ use std::sync::Arc;
 /// Tells the client of a repeat from that of its first attempt.
 const REPEAT: u64 = 1 << 62;
 const REPEAT_AFTER_MS_MAX: u64 = 30;
-
-type Attempted = Result<Box<PutReply>, PutError>;
-
-/// A write with a token, until both its attempts have ended.
-pub struct RepeatedWrite {
-    request: Box<PutRequest>,
-    ends_ms: u64,
-    outcomes: Vec<Attempted>,
-}
 
 impl Service {
     pub(super) fn send_with_token(

@@ -4,10 +4,10 @@
 //!
 //! Invariant: a decision goes on only with the answer to its latest question, and only while all its writes are still wanted.
 
-use super::decide::guests::{Asked, Guests, Progress, Task};
-use super::decide::turn::{Decision, Halt, Turn, Write};
-use super::decide::{Admitted, admit, check_expiry, decide, needs_admission, values};
-use super::needs::{Method, TurnNeed, WriteNeeds};
+use super::decide::guests::{PendingQuestion, PluginCalls, Task, TaskState};
+use super::decide::turn::{Decision, Halt, Write, WriteTurn};
+use super::decide::{CheckedValue, check_expiry, check_value, decide, needs_value_check};
+use super::needs::{TurnNeed, WriteMethod, WriteNeeds};
 use super::step::{ClientWrite, LocalCopy, PrimariesHeard, PutStep, ReadPurpose};
 use crate::bucket::{Binding, Properties};
 use crate::causality::dot::Dot;
@@ -28,7 +28,7 @@ pub struct WriteDriver {
     /// The writes whose clients wait.
     pub writes: Vec<Write>,
     stage: Stage,
-    /// That of the latest question.
+    /// The number of the latest question to a plugin.
     number: QuestionNumber,
     /// The writes that have failed while the others go on, until the router has told their clients.
     pub failures: Vec<(ClientWrite, PutError)>,
@@ -49,7 +49,7 @@ struct Known {
     needs: WriteNeeds,
     /// How many writes one turn takes.
     size_max: usize,
-    admitted: Admitted,
+    checked_value: CheckedValue,
     /// A read of the replicas that has yet to be made. A batch needs a new one whenever an operation joins.
     due_read: Option<ReadPurpose>,
     /// After a read of the replicas: whether one with the key's whole partition has answered.
@@ -80,7 +80,7 @@ struct Asking {
 }
 
 enum Ended {
-    Admitted(Admitted),
+    Checked(CheckedValue),
     Decided(Decision),
 }
 
@@ -88,15 +88,15 @@ impl WriteDriver {
     /// A put or a delete of a value is stamped with this time of the coordinator's clock.
     pub fn new(mut write: ClientWrite, bucket: Properties, me: NodeId, wall_ms: u64) -> Self {
         let needs = WriteNeeds::of(&write, &bucket);
-        let admitted = Admitted {
+        let checked_value = CheckedValue {
             names_expiry: write.request.names_expiry(bucket.ttl_ms),
-            ..Admitted::default()
+            ..CheckedValue::default()
         };
-        if needs.method == Method::Value {
+        if needs.method == WriteMethod::Value {
             write.request.stamp(wall_ms, bucket.ttl_ms);
         }
         // A validator has to see the state after each operation, and a condition the one before.
-        let can_grow = needs.method == Method::Operations
+        let can_grow = needs.method == WriteMethod::Operations
             && bucket.validator.is_none()
             && write.request.terms.condition.is_none();
         let first = Arc::new(write);
@@ -107,7 +107,7 @@ impl WriteDriver {
             me,
             needs,
             size_max: if can_grow { UPDATES_PER_CALL_MAX } else { 1 },
-            admitted,
+            checked_value,
             due_read: needs.read,
             is_confirmed: None,
             heard: None,
@@ -142,7 +142,7 @@ impl WriteDriver {
         self.known.needs
     }
 
-    /// Of a batch, the latest.
+    /// When the last of its clients stops waiting.
     pub fn deadline(&self) -> Millis {
         self.deadlines().max().unwrap_or_default()
     }
@@ -185,13 +185,15 @@ impl WriteDriver {
             ..
         } = &self.known;
         match needs.method {
-            Method::Save if let Err(error) = check_expiry(&first.request) => PutStep::Fail(error),
-            Method::Value if needs_admission(&first.request, bucket) => {
+            WriteMethod::Save if let Err(error) = check_expiry(&first.request) => {
+                PutStep::Fail(error)
+            }
+            WriteMethod::Value if needs_value_check(&first.request, bucket) => {
                 let (write, guests) = (Arc::clone(first), self.guests());
-                let admitted = self.known.admitted.clone();
+                let checked_value = self.known.checked_value.clone();
                 let task = Task::new(guests.clone(), async move {
-                    Ok(Ended::Admitted(
-                        admit(&write.request, admitted, &guests).await?,
+                    Ok(Ended::Checked(
+                        check_value(&write.request, checked_value, &guests).await?,
                     ))
                 });
                 self.run(task, None, now)
@@ -305,15 +307,19 @@ impl WriteDriver {
             let size = self.writes.len().min(room).min(self.known.size_max);
             self.overflow = self.writes.split_off(size);
         }
-        if self.known.needs.method == Method::Unmerge {
+        if self.known.needs.method == WriteMethod::Unmerge {
             self.planned_for = Some(local.object.clock_hash());
         }
-        let turn = Turn {
+        let turn = WriteTurn {
             retained: local.retained.to_vec(),
             wall_ms: local.now.wall_ms,
             dot,
             ..self.turn(local.object.clone())
         };
+        self.decide(turn, Some(local), now)
+    }
+
+    fn decide(&mut self, turn: WriteTurn, local: Option<LocalCopy<'_>>, now: Millis) -> PutStep {
         let guests = turn.guests.clone();
         let decision = decide(turn, local);
         let task = Task::new(guests, async { decision.await.map(Ended::Decided) });
@@ -350,7 +356,7 @@ impl WriteDriver {
     pub fn on_timer(&mut self, now: Millis) -> PutStep {
         let Known { first, needs, .. } = &self.known;
         let lacks_answers = matches!(self.stage, Stage::ReadingReplicas(_))
-            && needs.method == Method::Value
+            && needs.method == WriteMethod::Value
             && first.request.terms.condition.is_some();
         if lacks_answers {
             return PutStep::Fail(GetError::NoAnswer.into());
@@ -364,12 +370,11 @@ impl WriteDriver {
             }
             Stage::Queued(until) if now >= *until => {
                 let found = std::mem::take(&mut self.known.found);
-                let mut turn = self.turn(found);
-                let task = Task::new(turn.guests.clone(), async {
-                    let proposal = values::put_unmerged(&mut turn).await?;
-                    Ok(Ended::Decided(turn.conclude(proposal.store)))
-                });
-                self.run(task, None, now)
+                let turn = WriteTurn {
+                    is_out_of_turn: true,
+                    ..self.turn(found)
+                };
+                self.decide(turn, None, now)
             }
             _ => PutStep::Wait,
         }
@@ -389,23 +394,24 @@ impl WriteDriver {
         self.writes.iter().map(|write| write.client.deadline)
     }
 
-    fn guests(&self) -> Guests {
+    fn guests(&self) -> PluginCalls {
         let Known { first, bucket, .. } = &self.known;
-        Guests::new(first.request.key.clone(), Arc::clone(bucket))
+        PluginCalls::new(first.request.key.clone(), Arc::clone(bucket))
     }
 
-    fn turn(&self, object: Object) -> Turn {
+    fn turn(&self, object: Object) -> WriteTurn {
         let known = &self.known;
         let guests = self.guests();
-        guests.warn(known.admitted.warning.clone());
+        guests.warn(known.checked_value.warning.clone());
         let anew = |write: &Write| Write::new(Arc::clone(&write.client));
-        Turn {
+        WriteTurn {
             method: known.needs.method,
             writes: self.writes.iter().map(anew).collect(),
             guests,
             me: known.me.clone(),
-            admitted: known.admitted.clone(),
+            checked_value: known.checked_value.clone(),
             object,
+            is_out_of_turn: false,
             retained: Vec::new(),
             wall_ms: known.first.request.version.written_at_ms,
             dot: Dot::UNASSIGNED,
@@ -429,29 +435,34 @@ impl WriteDriver {
         }
         self.stage = Stage::Decided;
         match progress {
-            Progress::Asks(asked) => self.ask(task, asked, now),
-            Progress::Ended(Ok(Ended::Admitted(admitted))) => {
-                self.known.admitted = admitted;
+            TaskState::Asks(asked) => self.ask(task, asked, now),
+            TaskState::Ended(Ok(Ended::Checked(checked_value))) => {
+                self.known.checked_value = checked_value;
                 self.read()
             }
-            Progress::Ended(Ok(Ended::Decided(decision))) => self.on_decided(decision),
-            Progress::Ended(Err(halt)) => self.on_halt(halt),
+            TaskState::Ended(Ok(Ended::Decided(decision))) => self.on_decided(decision),
+            TaskState::Ended(Err(halt)) => self.on_halt(halt),
         }
     }
 
-    fn ask(&mut self, task: Task<Result<Ended, Halt>>, asked: Asked, now: Millis) -> PutStep {
-        let Asked {
+    fn ask(
+        &mut self,
+        task: Task<Result<Ended, Halt>>,
+        asked: PendingQuestion,
+        now: Millis,
+    ) -> PutStep {
+        let PendingQuestion {
             question,
             blames_writer,
         } = asked;
-        let is_unmerge = self.known.needs.method == Method::Unmerge;
+        let is_unmerge = self.known.needs.method == WriteMethod::Unmerge;
         let binding: &Binding = &question.binding;
         let until = match &question.ask {
             _ if is_unmerge => self.deadline(),
             Ask::Resolve(siblings) => resolve_by(now, self.deadline(), binding, siblings),
             _ => judge_by(now, self.deadline()),
         };
-        // A batch of several is nobody's. If its call fails, each operation tries alone.
+        // No single caller is charged for a call with several operations. If it fails, each tries alone.
         let sender = match &self.writes[..] {
             [only] => only.request().sender(),
             _ => Sender::default(),

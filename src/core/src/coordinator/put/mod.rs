@@ -24,7 +24,7 @@ use crate::replica::store::PendingWrite;
 use answers::FirstAnswer;
 use decide::turn::Write;
 use driver::WriteDriver;
-use needs::Method;
+use needs::WriteMethod;
 use receipts::RecentReceipts;
 use replication::Replication;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl PutCoordinator {
     }
 
     pub fn is_unmerge(&self) -> bool {
-        self.driver.needs().method == Method::Unmerge
+        self.driver.needs().method == WriteMethod::Unmerge
     }
 
     /// Whether it brings a client's value, rather than a delete or an unmerge.
@@ -143,7 +143,7 @@ impl PutCoordinator {
 
     /// The writes that it stores for the first time. An operation that can be repeated comes with its answer.
     fn fresh(&self) -> impl Iterator<Item = (&PutRequest, Option<FirstAnswer>)> {
-        let is_operation = self.driver.needs().method == Method::Operations;
+        let is_operation = self.driver.needs().method == WriteMethod::Operations;
         let fresh = self.driver.writes.iter().filter(|write| write.is_fresh());
         fresh.map(move |write| {
             let terms = &write.request().terms;
@@ -209,7 +209,7 @@ impl PutCoordinator {
             reply.primaries_answered = acks.primaries;
             reply.durable_answered = acks.durable;
             reply.zones = acks.zones.to_vec();
-            if self.driver.needs().method == Method::Value {
+            if self.driver.needs().method == WriteMethod::Value {
                 decide::values::complete_reply(
                     &mut reply,
                     &client.request,

@@ -1,4 +1,4 @@
-//! What a write needs before it can be decided: whose coordinator it takes, which replicas it reads, and whether it waits for its key.
+//! What a write needs before it can be decided: which node coordinates it, which replicas it reads, and whether it waits for its key.
 //!
 //! Invariant: all of it follows from the request and its bucket, so every node comes to the same result.
 
@@ -11,7 +11,7 @@ use crate::limits::{ACTORS_RETIRE_FROM, VALUE_BYTES_MAX};
 
 /// How a write computes its key's next version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Method {
+pub enum WriteMethod {
     /// A put or a delete of a whole value, or of a type's state.
     Value,
     /// Any write to a bucket that merges edits.
@@ -33,7 +33,7 @@ pub enum TurnNeed {
 
 #[derive(Debug, Clone, Copy)]
 pub struct WriteNeeds {
-    pub method: Method,
+    pub method: WriteMethod,
     /// Why it first reads other replicas. A plain put reads none.
     pub read: Option<ReadPurpose>,
     /// It would go wrong if it took an unreachable key for an absent one (invariant 17).
@@ -45,10 +45,10 @@ impl WriteNeeds {
     pub fn of(write: &ClientWrite, bucket: &Properties) -> Self {
         let request = &write.request;
         let method = match (&write.origin, &bucket.kind, request.terms.kind) {
-            (PutOrigin::Unmerge { .. }, ..) => Method::Unmerge,
-            (_, BucketKind::Edits(_), _) => Method::Save,
-            (.., WriteKind::Operation) => Method::Operations,
-            (.., WriteKind::Version) => Method::Value,
+            (PutOrigin::Unmerge { .. }, ..) => WriteMethod::Unmerge,
+            (_, BucketKind::Edits(_), _) => WriteMethod::Save,
+            (.., WriteKind::Operation) => WriteMethod::Operations,
+            (.., WriteKind::Version) => WriteMethod::Value,
         };
         let is_delete = request.version.is_tombstone();
         let is_blind_delete = is_delete && request.context.is_absent();
@@ -58,7 +58,7 @@ impl WriteNeeds {
             && bucket.paused().is_none()
             && !is_delete;
 
-        let read = if method == Method::Unmerge {
+        let read = if method == WriteMethod::Unmerge {
             Some(ReadPurpose::Unmerge)
         } else if bucket.needs_previous() {
             Some(ReadPurpose::Previous)
@@ -76,7 +76,7 @@ impl WriteNeeds {
         };
 
         // A put that has seen no document may only create one.
-        let creates_document = method == Method::Save
+        let creates_document = method == WriteMethod::Save
             && request.terms.kind == WriteKind::Version
             && !is_delete
             && (request.context.is_absent() || request.context.saw_no_value);
@@ -84,10 +84,10 @@ impl WriteNeeds {
         let must_know_key = creates_document
             || (is_blind_delete && !request.terms.is_forced)
             || bucket.needs_previous()
-            || method == Method::Unmerge;
+            || method == WriteMethod::Unmerge;
 
         // The delete of a typed key waits for the write in progress, which would otherwise store the deleted state again.
-        let turn = if method != Method::Value
+        let turn = if method != WriteMethod::Value
             || request.asks_for_order()
             || is_reviewed
             || (is_delete && bucket.is_typed())

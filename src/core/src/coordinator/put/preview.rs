@@ -3,7 +3,7 @@
 //! Invariant: it has no replica store and sends nothing, so it cannot write.
 
 use super::driver::WriteDriver;
-use super::needs::Method;
+use super::needs::WriteMethod;
 use super::receipts::RecentReceipts;
 use super::step::{ClientWrite, LocalCopy, PrimariesHeard, PutOrigin, PutStep};
 use super::tokens::backings::Backings;
@@ -117,7 +117,7 @@ impl PutPreview {
         let mut stored = write.version;
         // A put that has not seen the stored document is refused.
         let mut is_concurrent = false;
-        if self.driver.needs().method == Method::Save {
+        if self.driver.needs().method == WriteMethod::Save {
             stored = reply.merged.unwrap_or_else(|| request.version.clone());
         } else {
             reply.siblings =

@@ -10,7 +10,7 @@ use super::put_plan::PutPlan;
 use super::relay::{Relays, WaitingPut};
 use crate::causality::dot::Dot;
 use crate::coordinator::put::PutCoordinator;
-use crate::coordinator::put::needs::Method;
+use crate::coordinator::put::needs::WriteMethod;
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{LocalCopy, PutStep};
 use crate::coordinator::put::tokens::progress::Basis;
@@ -69,9 +69,11 @@ pub fn read_local(
         .filter(|it| cx.backings.of(&it.request).is_some());
     put.tokens.repeats = repeats.map(|write| write.origin.clone()).collect();
     let dot = match (put.driver.needs().method, record) {
-        (Method::Value | Method::Unmerge, _) => Dot::UNASSIGNED,
-        (Method::Save | Method::Operations, Some(own)) => cx.store.reserve_dot(own, &object),
-        (Method::Save | Method::Operations, None) => {
+        (WriteMethod::Value | WriteMethod::Unmerge, _) => Dot::UNASSIGNED,
+        (WriteMethod::Save | WriteMethod::Operations, Some(own)) => {
+            cx.store.reserve_dot(own, &object)
+        }
+        (WriteMethod::Save | WriteMethod::Operations, None) => {
             let own = cx.store.record_at(&role, partition, &key)?;
             cx.store.reserve_dot(&own, &object)
         }

@@ -2,18 +2,18 @@
 //!
 //! Invariant: a write whose condition does not hold is refused here, unless only its type can tell whether it is a repeat.
 
-use super::turn::{Halt, Turn};
+use super::turn::{Halt, WriteTurn};
 use crate::causality::context::Context;
 use crate::causality::lifetime::with_expiries;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::coordinator::condition::{ConditionFailure, WriteCondition};
-use crate::coordinator::put::needs::Method;
+use crate::coordinator::put::needs::WriteMethod;
 use crate::coordinator::shown::ShownValues;
 use rejoin_edits::SeenSaves;
 
 /// `document` is what a get shows, if the bucket merges edits.
-pub fn check(turn: &mut Turn, document: Option<&ShownValues>) -> Result<(), Halt> {
+pub fn check(turn: &mut WriteTurn, document: Option<&ShownValues>) -> Result<(), Halt> {
     // A write with a condition is alone in its turn.
     let request = turn.write().request();
     let Some(condition) = request.terms.condition else {
@@ -22,7 +22,7 @@ pub fn check(turn: &mut Turn, document: Option<&ShownValues>) -> Result<(), Halt
     let (seen, object, bucket) = (&request.context, &turn.object, &turn.guests.bucket);
     let outcome = match document {
         Some(shown) => check_document(condition, seen, object, &shown.versions, turn.wall_ms),
-        // The context of a reply without the latest view says that the key had already changed when it was made.
+        // The client got this context with an operation's reply that lacked the latest state, so it has not seen the key as it is.
         None if bucket.is_typed()
             && condition == WriteCondition::IfContext
             && seen.omits_own_write =>
@@ -32,7 +32,7 @@ pub fn check(turn: &mut Turn, document: Option<&ShownValues>) -> Result<(), Halt
         None => condition.check(seen, object, turn.wall_ms),
     };
     let asks_type =
-        turn.method == Method::Operations && bucket.is_exact() && request.tag().is_some();
+        turn.method == WriteMethod::Operations && bucket.is_exact() && request.tag().is_some();
     turn.refuse_fresh(|write| {
         match outcome.clone() {
             Ok(context) => write.checked = Some(context),

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Waker};
 
 /// The plugins of one key's bucket, as a decision sees them.
 #[derive(Clone)]
-pub struct Guests {
+pub struct PluginCalls {
     pub key: Key,
     pub bucket: Arc<Properties>,
     #[expect(
@@ -29,20 +29,20 @@ pub struct Guests {
 /// What passes between a task and its driver.
 #[derive(Default)]
 struct Exchange {
-    asked: Option<Asked>,
+    asked: Option<PendingQuestion>,
     answer: Option<Answer>,
     refused: Vec<(Arc<ClientWrite>, PutError)>,
     /// The latest refusal of a validator that only warns.
     warning: Option<Warning>,
 }
 
-pub struct Asked {
+pub struct PendingQuestion {
     pub question: Box<Question>,
     /// Whether a failure of the plugin counts against the writer. It does not if the value is stored whatever the answer.
     pub blames_writer: bool,
 }
 
-impl Guests {
+impl PluginCalls {
     pub fn new(key: Key, bucket: Arc<Properties>) -> Self {
         Self {
             key,
@@ -65,7 +65,7 @@ impl Guests {
     }
 
     pub fn put(&self, question: Question, blames_writer: bool) -> impl Future<Output = Answer> {
-        let asked = Asked {
+        let asked = PendingQuestion {
             question: Box::new(question),
             blames_writer,
         };
@@ -96,29 +96,29 @@ impl Guests {
 /// A future that waits for nothing but the answers of its guests.
 pub struct Task<T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,
-    guests: Guests,
+    guests: PluginCalls,
 }
 
-pub enum Progress<T> {
-    Asks(Asked),
+pub enum TaskState<T> {
+    Asks(PendingQuestion),
     Ended(T),
 }
 
 impl<T> Task<T> {
-    pub fn new(guests: Guests, future: impl Future<Output = T> + Send + 'static) -> Self {
+    pub fn new(guests: PluginCalls, future: impl Future<Output = T> + Send + 'static) -> Self {
         let future = Box::pin(future);
         Self { future, guests }
     }
 
     /// Runs it from its start, or on from its question.
-    pub fn run(&mut self, answer: Option<Answer>) -> Progress<T> {
+    pub fn run(&mut self, answer: Option<Answer>) -> TaskState<T> {
         self.guests.with(|exchange| exchange.answer = answer);
         let mut context = Context::from_waker(Waker::noop());
         match self.future.as_mut().poll(&mut context) {
-            Poll::Ready(result) => Progress::Ended(result),
+            Poll::Ready(result) => TaskState::Ended(result),
             Poll::Pending => {
                 let asked = self.guests.with(|exchange| exchange.asked.take());
-                Progress::Asks(asked.expect("a task waits only for a guest"))
+                TaskState::Asks(asked.expect("a task waits only for a guest"))
             }
         }
     }

@@ -1,14 +1,10 @@
-//! Decides what a write stores. Every write goes through [`decide`], once its key has been read and it has its turn.
-//!
-//! A check that needs only the request belongs in [`admit`]. One that depends on what the key holds is a step of `decide`, and one
-//! that concerns a single kind of bucket belongs in that kind's module.
+//! Decides what a write stores. Every write goes through [`decide`], and `docs/architecture.md` says where a new check belongs.
 //!
 //! These functions are futures only so that they can wait for a plugin. `driver` polls them by hand, so there is no runtime, clock
 //! or thread here.
 //!
 //! Invariant: nothing here stores or sends anything, so a decision can be dropped at any point, and made again.
 
-mod admission;
 mod conditions;
 mod edits;
 pub mod guests;
@@ -17,31 +13,40 @@ mod review;
 mod side_effect;
 pub mod turn;
 mod unmerge;
+mod value_check;
 pub mod values;
 pub mod verdicts;
 
-use super::needs::Method;
+use super::needs::WriteMethod;
 use super::step::LocalCopy;
-pub use admission::{Admitted, admit, needs_admission};
 pub use edits::check_expiry;
-use turn::{Decision, Halt, Turn};
+use turn::{Decision, Halt, WriteTurn};
+pub use value_check::{CheckedValue, check_value, needs_value_check};
 
+/// A step sees only as much of the key as [`WriteNeeds`](super::needs::WriteNeeds) has asked for. `local` is none for a put that
+/// goes on without its turn; such a put has no request id.
 pub fn decide(
-    mut turn: Turn,
-    local: LocalCopy<'_>,
+    mut turn: WriteTurn,
+    local: Option<LocalCopy<'_>>,
 ) -> impl Future<Output = Result<Decision, Halt>> + use<> {
-    // A repeat is not judged again. Its own first attempt would make its condition fail.
-    let found = turn.find_repeats(local);
+    // This step comes before the future, which cannot borrow the shard's receipts.
+    let marking = local.map_or(Ok(()), |local| turn.mark_repeats(local));
     async move {
-        found?;
+        marking?;
+        // A repeat takes the further steps only for its reply. Checks spare it by using `refuse_fresh`.
+        if let Some(refusal) = turn.checked_value.refusal.take() {
+            turn.refuse_fresh(|_| Err(refusal.clone()))?;
+        }
         let document = edits::current_document(&turn).await?;
         conditions::check(&mut turn, document.as_ref())?;
 
-        let proposal = match (turn.method, document) {
-            (_, Some(document)) => edits::save(&mut turn, document).await?,
-            (Method::Operations, _) => operations::apply(&mut turn).await?,
-            (Method::Unmerge, _) => unmerge::undo(&mut turn).await?,
-            (Method::Value | Method::Save, _) => values::put(&mut turn).await?,
+        let proposal = match turn.method {
+            WriteMethod::Value => values::put(&mut turn).await?,
+            WriteMethod::Save => {
+                edits::save(&mut turn, document.expect("a save has read it")).await?
+            }
+            WriteMethod::Operations => operations::apply(&mut turn).await?,
+            WriteMethod::Unmerge => unmerge::undo(&mut turn).await?,
         };
 
         review::judge(proposal.reviews, &turn.guests).await?;

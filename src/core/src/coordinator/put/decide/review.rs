@@ -4,7 +4,7 @@
 //!
 //! Invariant: a write is accepted only if it was accepted beside each previous value.
 
-use super::guests::Guests;
+use super::guests::PluginCalls;
 use super::side_effect::{SideEffect, SideEffects};
 use super::verdicts::{check_available, enforce, refusal, unvalidated};
 use crate::bucket::{Binding, Policy, Properties};
@@ -38,7 +38,7 @@ enum Previous {
 /// Fails unless the validator accepts all these outcomes, or only warns. The last is judged first.
 pub async fn judge(
     reviews: impl IntoIterator<Item = Review, IntoIter: DoubleEndedIterator + Send>,
-    guests: &Guests,
+    guests: &PluginCalls,
 ) -> Result<(), PutError> {
     for review in reviews.into_iter().rev() {
         // Few writes have a validator, and the others should not pay for the size of this future.
@@ -131,7 +131,7 @@ impl Review {
         })
     }
 
-    async fn run(mut self, guests: &Guests) -> Result<(), PutError> {
+    async fn run(mut self, guests: &PluginCalls) -> Result<(), PutError> {
         let bucket = &*guests.bucket;
         let mut previous = self.previous(guests).await?;
         let states = canonical(std::mem::take(&mut self.states));
@@ -157,7 +157,7 @@ impl Review {
     }
 
     /// The values that the write is judged beside. The last is in the current format.
-    async fn previous(&mut self, guests: &Guests) -> Result<Vec<Version>, PutError> {
+    async fn previous(&mut self, guests: &PluginCalls) -> Result<Vec<Version>, PutError> {
         let bucket = &*guests.bucket;
         let live = match std::mem::replace(&mut self.previous, Previous::Shown(Vec::new())) {
             _ if !bucket.sees_writes() => return Ok(Vec::new()),
@@ -195,7 +195,7 @@ impl Review {
     async fn judge_beside(
         &self,
         previous: Option<Version>,
-        guests: &Guests,
+        guests: &PluginCalls,
     ) -> Result<u64, PutError> {
         let next = &self.write.next;
         let effects = self.side_effects.between(previous.as_ref(), next);
@@ -224,7 +224,7 @@ impl Review {
 
     /// Fuel grows with the input, so a large previous value can pay for a new one that would exhaust every later call. To find
     /// out, the validator is shown the new value beside itself.
-    async fn check_cost(&self, spent: u64, guests: &Guests) -> Result<(), PutError> {
+    async fn check_cost(&self, spent: u64, guests: &PluginCalls) -> Result<(), PutError> {
         let mut echo = ReviewedWrite {
             action: WriteAction::Put,
             operation: None,
@@ -253,7 +253,7 @@ impl Review {
         &self,
         write: ReviewedWrite,
         preface: &str,
-        guests: &Guests,
+        guests: &PluginCalls,
     ) -> Result<u64, PutError> {
         match verdict(guests.put(self.question(write, guests), true).await)? {
             (Judgement::Accepted, fuel) => Ok(fuel),
@@ -263,7 +263,7 @@ impl Review {
         }
     }
 
-    fn question(&self, write: ReviewedWrite, guests: &Guests) -> Question {
+    fn question(&self, write: ReviewedWrite, guests: &PluginCalls) -> Question {
         let ask = if guests.bucket.sees_writes() {
             Ask::Review(Box::new(write))
         } else {
@@ -293,7 +293,7 @@ fn no_verdict(answer: &Answer) -> PutError {
 }
 
 /// What a get would show of these states. None unless there are any, and the validator wants views.
-async fn view_of(states: &[Version], guests: &Guests) -> Result<Option<StateView>, PutError> {
+async fn view_of(states: &[Version], guests: &PluginCalls) -> Result<Option<StateView>, PutError> {
     let bucket = &*guests.bucket;
     let is_wanted = bucket.sees_views() && !states.is_empty();
     let Some(resolver) = bucket.policy.resolver().filter(|_| is_wanted) else {
@@ -316,7 +316,7 @@ async fn view_of(states: &[Version], guests: &Guests) -> Result<Option<StateView
 async fn merge(
     values: Vec<Version>,
     resolver: Option<&Binding>,
-    guests: &Guests,
+    guests: &PluginCalls,
 ) -> Result<Option<Version>, PutError> {
     let Some((resolver, siblings)) = resolver.zip(Siblings::new(values)) else {
         return Ok(None);
@@ -330,7 +330,7 @@ async fn merge(
 }
 
 /// Whether the new value would merge with a put of the previous one, or the bucket merges nothing anyway.
-async fn would_merge(write: &ReviewedWrite, guests: &Guests) -> Result<bool, PutError> {
+async fn would_merge(write: &ReviewedWrite, guests: &PluginCalls) -> Result<bool, PutError> {
     let both = write
         .previous
         .iter()
@@ -345,7 +345,7 @@ async fn would_merge(write: &ReviewedWrite, guests: &Guests) -> Result<bool, Put
 }
 
 /// Brings a previous value into the current format. One that cannot be upgraded is shown as it is, so that it can be replaced.
-async fn upgrade(value: &mut Version, guests: &Guests) -> Result<(), PutError> {
+async fn upgrade(value: &mut Version, guests: &PluginCalls) -> Result<(), PutError> {
     let Some(upgrader) = guests.bucket.upgrader().filter(|_| !value.is_tombstone()) else {
         return Ok(());
     };

@@ -2,14 +2,14 @@
 //!
 //! Invariant: a write that has been refused is no part of what is stored.
 
-use super::admission::Admitted;
-use super::guests::Guests;
+use super::guests::PluginCalls;
 use super::review::Review;
+use super::value_check::CheckedValue;
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::coordinator::put::answers::FirstAnswer;
-use crate::coordinator::put::needs::Method;
+use crate::coordinator::put::needs::WriteMethod;
 use crate::coordinator::put::step::{ClientWrite, LocalCopy, PrimariesHeard};
 use crate::coordinator::request::{PutError, PutReply, PutRequest, Resolved};
 use crate::coordinator::unmerge::Unmerged;
@@ -19,14 +19,17 @@ use crate::replica::store::PendingWrite;
 use std::sync::Arc;
 
 /// One look at a key, and the writes that are decided on it.
-pub struct Turn {
-    pub method: Method,
+pub struct WriteTurn {
+    pub method: WriteMethod,
     /// Only operations come in batches. It is never empty.
     pub writes: Vec<Write>,
-    pub guests: Guests,
+    pub guests: PluginCalls,
     pub me: NodeId,
-    pub admitted: Admitted,
+    pub checked_value: CheckedValue,
+    /// The local copy, or for a put without its turn what the replicas held.
     pub object: Object,
+    /// The put has waited too long for the writes ahead of it, and is to be stored beside them.
+    pub is_out_of_turn: bool,
     /// The key's merge log, which is read only for an unmerge.
     pub retained: Vec<MergeLogEntry>,
     pub wall_ms: u64,
@@ -51,7 +54,7 @@ pub struct Write {
     pub checked: Option<Context>,
     /// Its condition does not hold. In an exact bucket the cause may be its own first attempt, which only the type can tell.
     pub unmet: Option<PutError>,
-    /// Still without the dot and the acknowledgements.
+    /// What its client will be told. The dot and the counts of acknowledgements are added once it is stored.
     pub reply: Option<Box<PutReply>>,
 }
 
@@ -111,8 +114,8 @@ impl Write {
     }
 }
 
-impl Turn {
-    /// Of a batch, the first.
+impl WriteTurn {
+    /// The turn's only write, or the first operation of its batch.
     pub fn write(&self) -> &Write {
         &self.writes[0]
     }
@@ -122,7 +125,7 @@ impl Turn {
     }
 
     /// Notes which writes were stored before, and refuses those that reuse another write's request id or token.
-    pub fn find_repeats(&mut self, local: LocalCopy<'_>) -> Result<(), Halt> {
+    pub fn mark_repeats(&mut self, local: LocalCopy<'_>) -> Result<(), Halt> {
         self.refuse_fresh(|write| {
             write.earlier = local.earlier_dot(write.request())?;
             let answer = |dot| local.first_answer(write.request(), dot);

@@ -6,7 +6,7 @@
 //! Invariant: it replaces only versions to which the policy would have given another value, and either all of them or none.
 
 use super::review::{Review, judge};
-use super::turn::{Proposal, Turn};
+use super::turn::{Proposal, WriteTurn};
 use crate::bucket::Policy;
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
@@ -23,12 +23,12 @@ use crate::replica::store::{MergeInputs, PendingWrite, StandIn};
 
 /// The versions that were wrong, and those that take their place.
 struct Correction<'t> {
-    turn: &'t Turn,
+    turn: &'t WriteTurn,
     wrong: Vec<Dot>,
     right: Vec<StandIn>,
 }
 
-pub async fn undo(turn: &mut Turn) -> Result<Proposal, PutError> {
+pub async fn undo(turn: &mut WriteTurn) -> Result<Proposal, PutError> {
     let mut correction = Correction {
         turn,
         wrong: Vec::new(),
@@ -84,7 +84,7 @@ impl Correction<'_> {
 
     /// What the bucket's policy now makes of the suspect's inputs. None if it leaves them siblings.
     async fn merge_again(&self, suspect: &Suspect) -> Result<Option<PendingWrite>, PutError> {
-        let Turn {
+        let WriteTurn {
             guests,
             wall_ms,
             me,

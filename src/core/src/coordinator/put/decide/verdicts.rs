@@ -4,7 +4,7 @@
 //!
 //! Invariant: without a usable verdict nothing is stored, unless the bucket's validator is in warn mode.
 
-use super::guests::Guests;
+use super::guests::PluginCalls;
 use crate::bucket::{Properties, ValidatorMode};
 use crate::causality::context::Context;
 use crate::causality::object::Object;
@@ -15,7 +15,7 @@ use crate::reconcile::update::{TypeRefusal, UpdateOutcome};
 use crate::replica::store::PendingWrite;
 
 /// Fails with a reason to refuse a write on the validator's behalf, unless the bucket only warns of it.
-pub fn enforce(error: PutError, guests: &Guests) -> Result<(), PutError> {
+pub fn enforce(error: PutError, guests: &PluginCalls) -> Result<(), PutError> {
     guests.warn(Some(match error {
         error if guests.bucket.validator_mode == ValidatorMode::Enforce => return Err(error),
         PutError::Refused { code, message } => Warning::Refused { code, message },

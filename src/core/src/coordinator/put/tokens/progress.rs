@@ -43,7 +43,7 @@ pub enum Basis {
 }
 
 impl TokenProgress {
-    pub(in crate::coordinator::put) fn new(request: &PutRequest, properties: &Properties) -> Self {
+    pub fn new(request: &PutRequest, properties: &Properties) -> Self {
         let is_ordered = is_ordered(request, properties);
         Self {
             holdup: None,

@@ -7,14 +7,14 @@
 mod draft;
 
 use super::review::Review;
-use super::turn::{Halt, Proposal, Turn};
+use super::turn::{Halt, Proposal, WriteTurn};
 use super::verdicts::{check_available, conflict, unvalidated, upgrade_refusal};
 use crate::causality::context::Context;
 use crate::causality::document;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
-use crate::coordinator::put::needs::Method;
+use crate::coordinator::put::needs::WriteMethod;
 use crate::coordinator::request::{PutError, PutReply, PutRequest, Resolved, Ttl, WriteKind};
 use crate::coordinator::shown::{PolicyStep, ShownValues};
 use crate::coordinator::warning::Warning;
@@ -36,8 +36,8 @@ pub fn check_expiry(request: &PutRequest) -> Result<(), PutError> {
 }
 
 /// What a get shows of the key now. None unless the write is a save.
-pub async fn current_document(turn: &Turn) -> Result<Option<ShownValues>, PutError> {
-    if turn.method != Method::Save {
+pub async fn current_document(turn: &WriteTurn) -> Result<Option<ShownValues>, PutError> {
+    if turn.method != WriteMethod::Save {
         return Ok(None);
     }
     // A put says what it changes only by the document that its context came with.
@@ -47,7 +47,7 @@ pub async fn current_document(turn: &Turn) -> Result<Option<ShownValues>, PutErr
     show(turn, &turn.object, is_needed).await.map(Some)
 }
 
-pub async fn save(turn: &mut Turn, before: ShownValues) -> Result<Proposal, Halt> {
+pub async fn save(turn: &mut WriteTurn, before: ShownValues) -> Result<Proposal, Halt> {
     let write = turn.write();
     let drafting = Drafting {
         request: write.request(),
@@ -99,7 +99,7 @@ pub async fn save(turn: &mut Turn, before: ShownValues) -> Result<Proposal, Halt
 }
 
 /// Unless `is_needed`, or the validator must see the document, a resolver that is late or busy only leaves siblings.
-async fn show(turn: &Turn, object: &Object, is_needed: bool) -> Result<ShownValues, PutError> {
+async fn show(turn: &WriteTurn, object: &Object, is_needed: bool) -> Result<ShownValues, PutError> {
     let bucket = &*turn.guests.bucket;
     let (resolver, siblings) = match PolicyStep::new(object, bucket, turn.wall_ms) {
         PolicyStep::Show(shown) => return Ok(shown),
@@ -117,7 +117,7 @@ async fn show(turn: &Turn, object: &Object, is_needed: bool) -> Result<ShownValu
 
 /// A value that has lost could surface later, unjudged. So a validator of whole writes lets only the winners be stored.
 async fn keep_only_winners(
-    turn: &Turn,
+    turn: &WriteTurn,
     drafting: &Drafting<'_>,
     draft: &mut Draft,
     after: &mut ShownValues,
@@ -172,7 +172,7 @@ fn reviews(drafting: &Drafting, draft: &Draft, shown: &[Version]) -> Vec<Review>
     outcomes.iter().filter_map(review).collect()
 }
 
-fn pending_write(turn: &Turn, draft: Draft) -> PendingWrite {
+fn pending_write(turn: &WriteTurn, draft: Draft) -> PendingWrite {
     let merge = draft.is_lossy.then(|| {
         let stored = document::inputs(&turn.object, turn.wall_ms).into_iter();
         let stored = stored.map(|(dot, version)| (version.clone(), Some(dot)));
@@ -197,7 +197,12 @@ fn pending_write(turn: &Turn, draft: Draft) -> PendingWrite {
 }
 
 /// `all` is the context of `shown`, unless that may lack writes which the writer has seen. `own` is that of the writer's document.
-fn reply(turn: &Turn, shown: &ShownValues, all: Option<Context>, own: Context) -> Box<PutReply> {
+fn reply(
+    turn: &WriteTurn,
+    shown: &ShownValues,
+    all: Option<Context>,
+    own: Context,
+) -> Box<PutReply> {
     let (request, bucket) = (turn.write().request(), &turn.guests.bucket);
     let is_put = request.terms.kind == WriteKind::Version;
     let wants_view = !is_put && !request.terms.omits_view;
@@ -213,8 +218,10 @@ fn reply(turn: &Turn, shown: &ShownValues, all: Option<Context>, own: Context) -
     let merged = only(shown).filter(|_| is_put).filter(is_other).cloned();
     let bytes = only(shown).and_then(Version::bytes).map_or(0, Bytes::len);
     let siblings = shown.versions.len();
+    // A new save counts even if it is deferred, and so not shown yet.
+    let adds_value = turn.write().is_fresh() && !request.version.is_tombstone();
     Box::new(PutReply {
-        siblings: siblings.max(usize::from(!request.version.is_tombstone())),
+        siblings: siblings.max(usize::from(adds_value)),
         resolved: match &shown.resolved {
             Resolved::Single if merged.is_some() => Resolved::Merged {
                 by: bucket.policy.resolver().map(|binding| binding.digest),
@@ -230,7 +237,7 @@ fn reply(turn: &Turn, shown: &ShownValues, all: Option<Context>, own: Context) -
 }
 
 /// The key as it would be with nothing but the draft.
-fn alone(turn: &Turn, draft: &Draft) -> Object {
+fn alone(turn: &WriteTurn, draft: &Draft) -> Object {
     let mut object = Object::default();
     object.event(turn.dot.actor, draft.version.clone());
     object

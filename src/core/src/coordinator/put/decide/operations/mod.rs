@@ -8,7 +8,7 @@ mod attempt;
 mod mixed_kinds;
 
 use super::review::Review;
-use super::turn::{Halt, Proposal, Turn};
+use super::turn::{Halt, Proposal, WriteTurn};
 use super::verdicts::{check_outcome, type_failure};
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
@@ -34,7 +34,7 @@ struct Applied {
     fuel: u64,
 }
 
-pub async fn apply(turn: &mut Turn) -> Result<Proposal, Halt> {
+pub async fn apply(turn: &mut WriteTurn) -> Result<Proposal, Halt> {
     let bucket = Arc::clone(&turn.guests.bucket);
     let attempt = ApplyAttempt::new(std::mem::take(&mut turn.object), turn.dot, turn.wall_ms);
     let mut applied = match plugin(&bucket) {
@@ -116,7 +116,7 @@ fn plugin(bucket: &Properties) -> Result<&Binding, PutError> {
 
 /// Leaves in the turn only the operations that the type has got to.
 async fn ask_type(
-    turn: &mut Turn,
+    turn: &mut WriteTurn,
     attempt: &ApplyAttempt,
     plugin: &Binding,
 ) -> Result<Applied, Halt> {
@@ -165,7 +165,7 @@ async fn ask_type(
 }
 
 /// Only the first operation that the type should not have accepted is refused. The later ones have met a state that holds it.
-fn refuse_misapplied(turn: &mut Turn, applied: &Applied) -> Result<(), Halt> {
+fn refuse_misapplied(turn: &mut WriteTurn, applied: &Applied) -> Result<(), Halt> {
     let knows_key = turn.knows_key;
     let takes_offers = takes_offers(&turn.guests.bucket);
     let mut outcomes = applied.outcomes.iter();
@@ -192,7 +192,7 @@ fn refuse_misapplied(turn: &mut Turn, applied: &Applied) -> Result<(), Halt> {
 
 /// Refuses the operations that the type has not accepted, and returns the effects of the other fresh ones.
 fn accepted_effects(
-    turn: &mut Turn,
+    turn: &mut WriteTurn,
     outcomes: Vec<(UpdateOutcome, UpdateEffect)>,
 ) -> Result<Vec<UpdateEffect>, Halt> {
     let mut outcomes = outcomes.into_iter();
@@ -214,7 +214,7 @@ fn accepted_effects(
 
 /// What each write is shown, or None if the key held it already. Also returns the last time to live that a new one names.
 fn own_answers(
-    turn: &Turn,
+    turn: &WriteTurn,
     attempt: &ApplyAttempt,
     effects: Vec<UpdateEffect>,
 ) -> (Vec<Option<OwnAnswer>>, Ttl) {

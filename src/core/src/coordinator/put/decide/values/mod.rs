@@ -2,12 +2,13 @@
 //!
 //! Invariant: a resolver that fails costs the merge, never a client's write (invariant 1).
 
+mod own_version;
 mod reply;
 mod typed;
 
-use super::guests::Guests;
+use super::guests::PluginCalls;
 use super::review::{Review, judge};
-use super::turn::{Proposal, Turn};
+use super::turn::{Proposal, WriteTurn};
 use super::verdicts::{
     check_available, check_single, enforce, overfull, type_failure, unmergeable,
 };
@@ -24,16 +25,17 @@ use crate::reconcile::answer::{Answer, Resolution};
 use crate::reconcile::question::canonical_siblings;
 use crate::replica::store::PendingWrite;
 use bytes::Bytes;
+use own_version::own_version;
 pub use reply::complete_reply;
 
 /// A merged version with the fuel that it took, or why the siblings stay.
 type Merged = Result<(PendingWrite, u64), String>;
 
 struct Put<'t> {
-    turn: &'t Turn,
+    turn: &'t WriteTurn,
     request: &'t PutRequest,
     bucket: &'t Properties,
-    guests: &'t Guests,
+    guests: &'t PluginCalls,
     object: &'t Object,
     /// The coordinator's clock when it took the write.
     wall_ms: u64,
@@ -44,39 +46,29 @@ struct Put<'t> {
     resolved: Resolved,
 }
 
-pub async fn put(turn: &mut Turn) -> Result<Proposal, PutError> {
+pub async fn put(turn: &mut WriteTurn) -> Result<Proposal, PutError> {
     let mut put = Put::new(turn);
-    let proposal = if turn.write().is_fresh() {
-        put.propose().await?
-    } else {
+    let proposal = if !turn.write().is_fresh() {
         Proposal::default()
+    } else if turn.is_out_of_turn {
+        put.propose_out_of_turn().await?
+    } else {
+        put.propose().await?
     };
     turn.writes[0].reply = Some(put.into_reply());
     Ok(proposal)
 }
 
-/// For a put that has waited too long for its turn. It is stored without another look at its key.
-pub async fn put_unmerged(turn: &mut Turn) -> Result<Proposal, PutError> {
-    let mut put = Put::new(turn);
-    if put.bucket.is_typed() {
-        put.context = Context::default();
-    }
-    let reason = "other merges took too long".to_owned();
-    put.resolved = Resolved::Siblings { reason };
-    let proposal = put.propose_unmerged().await?;
-    turn.writes[0].reply = Some(put.into_reply());
-    Ok(proposal)
-}
-
 impl<'t> Put<'t> {
-    fn new(turn: &'t Turn) -> Self {
+    fn new(turn: &'t WriteTurn) -> Self {
         let write = turn.write();
         let request = write.request();
         let bucket = &*turn.guests.bucket;
         let mut context = write.checked.as_ref().unwrap_or(&request.context).clone();
         if bucket.is_typed() && write.checked.is_none() && context.omits_own_write {
+            // It must replace nothing. An empty context would count as none, so this one names a node.
             context = Context::default();
-            context.fastest = Some(turn.me.clone()); // It covers nothing, and is not blind.
+            context.fastest = Some(turn.me.clone());
         }
         Self {
             turn,
@@ -85,7 +77,7 @@ impl<'t> Put<'t> {
             guests: &turn.guests,
             object: &turn.object,
             wall_ms: request.version.written_at_ms,
-            own: typed::own_version(turn),
+            own: own_version(turn),
             context,
             resolved: Resolved::Single,
         }
@@ -124,6 +116,15 @@ impl<'t> Put<'t> {
         self.propose_unmerged().await
     }
 
+    async fn propose_out_of_turn(&mut self) -> Result<Proposal, PutError> {
+        if self.bucket.is_typed() {
+            self.context = Context::default();
+        }
+        let reason = "other merges took too long".to_owned();
+        self.resolved = Resolved::Siblings { reason };
+        self.propose_unmerged().await
+    }
+
     fn drop_unknown_actors(&mut self) {
         // So many unknown actors are retired or invented, and would lengthen every reader's context.
         let unknown = self
@@ -133,7 +134,8 @@ impl<'t> Put<'t> {
         let is_bloated = unknown.count() > ACTORS_RETIRE_FROM && self.turn.knows_key;
         if is_bloated || (self.bucket.sees_writes() && !self.context.is_absent()) {
             self.context.restrict_to(&self.object.context());
-            self.context.fastest = Some(self.turn.me.clone()); // If nothing is left of it, it is still not blind.
+            // If no actor is left, naming a node keeps this from counting as a write without a context.
+            self.context.fastest = Some(self.turn.me.clone());
         }
     }
 
@@ -242,7 +244,7 @@ impl<'t> Put<'t> {
         }
         let store = PendingWrite::new(context, version);
         if self.bucket.sees_outcomes() {
-            let upgraded = self.turn.admitted.upgraded.clone();
+            let upgraded = self.turn.checked_value.upgraded.clone();
             let stores_upgraded =
                 self.bucket.guards_stored() && self.request.version.is_live(self.wall_ms);
             match (
@@ -294,7 +296,7 @@ impl<'t> Put<'t> {
             }
             let mut next = store.version.clone();
             next.written_at_ms = self.wall_ms;
-            if let (Some(value), None) = (&self.turn.admitted.upgraded, &store.merge) {
+            if let (Some(value), None) = (&self.turn.checked_value.upgraded, &store.merge) {
                 next.content = Content::Value(value.clone());
             }
             reviews.extend(self.review(next));

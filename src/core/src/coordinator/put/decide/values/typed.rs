@@ -1,53 +1,19 @@
-//! What is special about a put to a typed key: its expiry, its marks, and whether its type can merge it and has room for it.
+//! What is special about merging a put into a typed key: whether its type can merge it and has room for it.
 //!
 //! Invariant: a put becomes a sibling of a large state only if the type has shown them together.
 
 use super::Put;
 use crate::bucket::Binding;
-use crate::causality::lifetime::{Lifetime, with_expiries};
-use crate::causality::marks::next_put;
+use crate::causality::lifetime::with_expiries;
 use crate::causality::object::Object;
-use crate::causality::trail::Trail;
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
-use crate::coordinator::put::decide::turn::Turn;
 use crate::coordinator::put::decide::verdicts::{check_available, overfull};
-use crate::coordinator::request::{PutError, Rejection, Ttl};
+use crate::coordinator::request::{PutError, Rejection};
 use crate::limits::writes::PUT_STATE_BYTES_MAX;
 use crate::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
 use crate::reconcile::question::{Ask, canonical};
 use bytes::Bytes;
-
-/// A put sets a typed key's expiry if it names one that lies ahead. If it names none, it can only extend it.
-pub(super) fn own_version(turn: &Turn) -> Version {
-    let (request, bucket) = (turn.write().request(), &turn.guests.bucket);
-    let mut own = request.version.clone();
-    if !bucket.is_typed() || own.is_tombstone() {
-        return own;
-    }
-    let Version {
-        written_at_ms: wall_ms,
-        expires_at_ms,
-        ..
-    } = own;
-    let names_expiry = turn.admitted.names_expiry;
-    let renews = !names_expiry && request.ttl != Ttl::Kept && !bucket.keeps_expiry;
-    let life = match Lifetime::of(turn.object.live(wall_ms)) {
-        Some(life) if names_expiry && own.is_live(wall_ms) => Lifetime {
-            expires_at_ms,
-            ..life
-        },
-        Some(life) if renews => expires_at_ms.map_or(life, |at_ms| life.extended_to(at_ms)),
-        Some(life) => life,
-        None => Lifetime {
-            since_ms: wall_ms,
-            expires_at_ms,
-        },
-    };
-    own.expires_at_ms = life.expires_at_ms;
-    own.trail = Trail::of_put(life.since_ms, next_put(&turn.object, wall_ms)).shared();
-    own
-}
 
 impl Put<'_> {
     /// A merge lasts as long as its inputs, so those of a typed key get the expiry that the key will have.

@@ -1,8 +1,9 @@
 //! Checks the value of a put before its key is read, so that a bad one costs no replica anything, and holds up no other write.
 //!
-//! Invariant: what it finds does not depend on the key, so it holds however often the write is decided.
+//! Invariant: what it finds does not depend on the key, so it holds however often the write is decided. A put that may be a repeat is
+//! not refused here, because its first attempt may have been stored under an earlier rule.
 
-use super::guests::Guests;
+use super::guests::PluginCalls;
 use super::review::{Review, judge};
 use super::verdicts::{
     check_parsed, check_raw_state, check_state, enforce, unmergeable, unvalidated, upgrade_refusal,
@@ -18,26 +19,40 @@ use bytes::Bytes;
 
 /// What is known of a put before its key is read.
 #[derive(Debug, Clone, Default)]
-pub struct Admitted {
+pub struct CheckedValue {
     /// The client has chosen the expiry, and not the bucket.
     pub names_expiry: bool,
     /// The value in the resolver's current format, if the validator needs that and it differs.
     pub upgraded: Option<Bytes>,
     /// From a validator that only warns.
     pub warning: Option<Warning>,
+    /// Why the put is refused, unless it turns out to be a repeat.
+    pub refusal: Option<PutError>,
 }
 
 /// Most puts have nothing to ask, and need no task.
-pub fn needs_admission(request: &PutRequest, bucket: &Properties) -> bool {
+pub fn needs_value_check(request: &PutRequest, bucket: &Properties) -> bool {
     !request.version.is_tombstone()
         && (bucket.parses_puts || bucket.is_typed() || bucket.validator.is_some())
 }
 
-pub async fn admit(
+pub async fn check_value(
     request: &PutRequest,
-    mut admitted: Admitted,
-    guests: &Guests,
-) -> Result<Admitted, PutError> {
+    mut checked: CheckedValue,
+    guests: &PluginCalls,
+) -> Result<CheckedValue, PutError> {
+    let may_be_repeat = request.tag().is_some() || request.terms.token.is_some();
+    match examine(request, guests).await {
+        Ok(upgraded) => checked.upgraded = upgraded,
+        Err(error) if may_be_repeat && error.is_verdict() => checked.refusal = Some(error),
+        Err(error) => return Err(error),
+    }
+    checked.warning = guests.take_warning();
+    Ok(checked)
+}
+
+/// Returns the upgraded value, if the validator needs one and it differs.
+async fn examine(request: &PutRequest, guests: &PluginCalls) -> Result<Option<Bytes>, PutError> {
     let bucket = &*guests.bucket;
     if bucket.sees_outcomes() {
         check_raw_state(request, bucket).or_else(|error| enforce(error, guests))?;
@@ -50,11 +65,10 @@ pub async fn admit(
             check_state(guests.ask(resolver, Ask::View(value.clone())).await)?;
         }
     }
+    let mut upgraded = None;
     if let Some(upgrader) = bucket.upgrader() {
         match upgrade(&request.version, upgrader, guests).await {
-            Ok(value) => {
-                admitted.upgraded = Some(value).filter(|it| Some(it) != request.version.bytes())
-            }
+            Ok(value) => upgraded = Some(value).filter(|it| Some(it) != request.version.bytes()),
             Err(error) => enforce(error, guests)?,
         }
     }
@@ -62,11 +76,14 @@ pub async fn admit(
         let review = Review::of_client(request, request.version.clone(), &[], bucket);
         judge(review, guests).await?;
     }
-    admitted.warning = guests.take_warning();
-    Ok(admitted)
+    Ok(upgraded)
 }
 
-async fn upgrade(value: &Version, upgrader: &Binding, guests: &Guests) -> Result<Bytes, PutError> {
+async fn upgrade(
+    value: &Version,
+    upgrader: &Binding,
+    guests: &PluginCalls,
+) -> Result<Bytes, PutError> {
     let ask = Ask::Upgrade {
         value: Box::new(value.clone()),
         must_merge: true,
