@@ -63,6 +63,7 @@ pub mod envelope;
 mod sandbox {
     pub mod features;
     pub mod inspection;
+    pub mod offsets;
     pub mod upload_error;
 
     pub mod guest {

@@ -23,12 +23,12 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
           package-manager-cache: false
       - if: inputs.artifact == ''
         run: |
-          rustup toolchain install 1.95 --profile minimal --no-self-update
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal --no-self-update
+          rustup default 1.100
           cargo run --locked -- dev --demo
           deploy/release --binary target/debug/rejoin --level 1
       - if: inputs.artifact != ''

@@ -22,7 +22,7 @@ jobs:
     runs-on: ${{ inputs.runner }}
     timeout-minutes: 300
     # The image of the release takes its glibc from Debian 12.
-    container: ${{ startsWith(inputs.runner, 'ubuntu') && 'rust:1.95-bookworm' || '' }}
+    container: ${{ startsWith(inputs.runner, 'ubuntu') && 'rust:1.100-bookworm' || '' }}
     outputs:
       artifact: ${{ steps.upload.outputs.artifact-id }}
     steps:
@@ -39,7 +39,7 @@ jobs:
         with:
           init-shell: none
       - if: runner.os == 'macOS'
-        run: rustup toolchain install 1.95 --profile minimal --no-self-update && rustup default 1.95
+        run: rustup toolchain install 1.100 --profile minimal --no-self-update && rustup default 1.100
       - run: deploy/release --tag "$GITHUB_REF_NAME"
       - id: upload
         uses: actions/upload-artifact@v4

@@ -189,10 +189,10 @@ impl Recording {
 
     fn vector(call: &Call) -> Result<Vec<(u64, u64)>> {
         let raw = call.bytes(call.arguments[1], call.arguments[2] * 16)?;
-        let number = |bytes: &[u8]| bytes.try_into().map(u64::from_ne_bytes);
-        let parts = raw.chunks_exact(16);
-        let parts = parts.map(|part| Ok((number(&part[..8])?, number(&part[8..])?)));
-        parts.collect()
+        let (numbers, _) = raw.as_chunks::<8>();
+        let (parts, _) = numbers.as_chunks::<2>();
+        let parts = parts.iter().map(|part| part.map(u64::from_ne_bytes).into());
+        Ok(parts.collect())
     }
 
     fn sync(&self, call: &Call, names: bool) -> Result<Option<Begun>> {

@@ -29,7 +29,7 @@ const MISSING = new Map(
     ["Intl", "use localeCompare or toLocaleString"],
     ["process", "take settings from `params`"],
     ["global", "write globalThis"],
-    ["DOMException", "use Error and its `name`"],
+    ["DOMException QuotaExceededError", "use Error and its `name`"],
     ["setTimeout setInterval setImmediate clearTimeout clearInterval clearImmediate", SYNCHRONOUS],
     [
       `AbortController AbortSignal Atomics Blob BroadcastChannel ByteLengthQueuingStrategy CloseEvent CompressionStream CountQueuingStrategy

@@ -73,6 +73,7 @@ function prepareDates() {
     ...DATE_METHODS,
     constructor: date,
     toString: withZoneName(Date.prototype.toString),
+    toTemporalInstant: () => unsupported("Date.prototype.toTemporalInstant"),
     toTimeString: withZoneName(Date.prototype.toTimeString),
   });
   define(globalThis, "Date", date);

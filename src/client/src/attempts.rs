@@ -322,7 +322,7 @@ impl<'a> Attempts<'a> {
             let target = self.candidates.remove(0);
             self.count += 1;
             if let Some(turn) = self.await_room(target).await {
-                return Some(turn).filter(|_| !self.left().is_zero());
+                return (!self.left().is_zero()).then_some(turn);
             }
         }
         None

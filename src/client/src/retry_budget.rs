@@ -25,7 +25,7 @@ impl RetryBudget {
     pub fn on_request(&self) {
         let _ = self
             .owed
-            .fetch_update(Relaxed, Relaxed, |owed| owed.checked_sub(1));
+            .try_update(Relaxed, Relaxed, |owed| owed.checked_sub(1));
     }
 
     /// Pays for a quick retry after `OVERLOADED`, if there is enough left.
@@ -50,7 +50,7 @@ impl RetryBudget {
         let spend = |owed| {
             Some(owed + REQUESTS_PER_RETRY).filter(|owed| *owed <= RESERVE * REQUESTS_PER_RETRY)
         };
-        self.owed.fetch_update(Relaxed, Relaxed, spend).is_ok()
+        self.owed.try_update(Relaxed, Relaxed, spend).is_ok()
     }
 }
 

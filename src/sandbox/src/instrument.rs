@@ -6,12 +6,13 @@
 //! Invariant: the copy only guides the law check. It never serves, and no verdict rests on its answers.
 
 use crate::engine::ENGINE_FEATURES;
+use crate::offsets::indices;
 use std::collections::BTreeMap;
 use wasm_encoder::{
     Alias, CanonicalFunctionSection, CanonicalOption, CodeSection, ComponentAliasSection,
     ComponentExportKind, ComponentExportSection, ComponentSection, ComponentTypeSection,
-    ComponentValType, Encode, ExportKind, Function, InstructionSink, MemArg, MemoryType, Module,
-    PrimitiveValType, RawSection, ValType,
+    ComponentValType, Encode, ExportKind, Function, InstructionSink, MemArg, MemArgTarget,
+    MemoryType, Module, PrimitiveValType, RawSection, ValType,
 };
 use wasmparser::types::Types;
 use wasmparser::{
@@ -74,7 +75,7 @@ impl CodeMap {
         let modules = sections.iter().filter_map(|payload| match payload {
             Payload::ModuleSection {
                 unchecked_range, ..
-            } => Some(unchecked_range),
+            } => Some(indices(unchecked_range.clone())),
             _ => None,
         });
         let (main, index) = modules.zip(0..).max_by_key(|(range, _)| range.len())?;
@@ -86,7 +87,8 @@ impl CodeMap {
         let instance = instances.flatten().position(|instance| matches!(instance, Ok(Instance::Instantiate { module_index, .. }) if module_index == index))?;
         let mut copy = wasm_encoder::Component::new();
         for (id, range) in sections.iter().filter_map(Payload::as_section) {
-            let data = if range == *main {
+            let range = indices(range);
+            let data = if range == main {
                 &module
             } else {
                 component.get(range)?
@@ -105,7 +107,12 @@ impl CodeMap {
             Payload::CodeSectionEntry(body) => Some(body),
             _ => None,
         });
-        if bodies.clone().map(|body| body.range().len()).sum::<usize>() > CODE_BYTES_MAX {
+        if bodies
+            .clone()
+            .map(|body| body.as_bytes().len())
+            .sum::<usize>()
+            > CODE_BYTES_MAX
+        {
             return None;
         }
         let types = validate(module)?;
@@ -125,7 +132,7 @@ impl CodeMap {
             let Some((id, range)) = payload.as_section() else {
                 continue;
             };
-            let original = module.get(range)?;
+            let original = module.get(indices(range))?;
             let data = match payload {
                 // The type `() -> i32`.
                 Payload::TypeSection(_) => appended(original, 1, &[0x60, 0, 1, 0x7f])?,
@@ -175,7 +182,7 @@ impl CodeMap {
         let scratch = params + locals.map(|(count, _)| count).sum::<u32>();
         let operators = body.get_operators_reader().ok()?.into_iter_with_offsets();
         let operators: Vec<_> = operators.collect::<Result<_, _>>().ok()?;
-        let declared = module.get(body.range().start..operators.first()?.1)?;
+        let declared = module.get(indices(body.range().start..operators.first()?.1))?;
         let mut out = appended(
             declared,
             2,
@@ -220,7 +227,7 @@ impl CodeMap {
                     block,
                 });
             }
-            out.extend(module.get(*start..*end)?);
+            out.extend(module.get(indices(*start..*end))?);
             if starts_block(operator) && !matches!(next, Operator::End | Operator::Loop { .. }) {
                 block = self.count_block(&mut out);
             }
@@ -355,7 +362,8 @@ fn in_trace(offset: usize) -> MemArg {
     MemArg {
         offset: (HEADER_BYTES + offset) as u64,
         align: 0,
-        memory_index: 1,
+        target: MemArgTarget::Memory(1),
+        ordering: None,
     }
 }
 

@@ -26,6 +26,7 @@ mod instrument;
 pub mod laws;
 pub mod library;
 pub mod local;
+mod offsets;
 mod plugin_store;
 pub mod sample_run;
 pub mod script;

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the two parts give the bytes and the fuel of the whole plugin (invariant 7).
 
+use crate::offsets::indices;
 use rejoin_core::names::Digest;
 use sha2::{Digest as _, Sha256};
 use std::convert::Infallible;
@@ -133,7 +134,7 @@ impl<'a> Parts<'a> {
             let Some((id, range)) = payload.as_section() else {
                 continue;
             };
-            let section = (id, module.get(range)?);
+            let section = (id, module.get(indices(range))?);
             match payload {
                 Payload::CustomSection(_) | Payload::DataCountSection { .. } => {}
                 Payload::ExportSection(all) => {
@@ -257,7 +258,7 @@ fn main_module(component: &[u8]) -> Option<u32> {
     let lengths = payloads.filter_map(|payload| match payload {
         Payload::ModuleSection {
             unchecked_range, ..
-        } => Some(unchecked_range.len()),
+        } => Some(indices(unchecked_range).len()),
         _ => None,
     });
     lengths.zip(0..).max().map(|(_, index)| index)

@@ -12,8 +12,8 @@ use std::convert::Infallible;
 use wasm_encoder::reencode::{Error, Reencode};
 use wasm_encoder::{
     BlockType, CodeSection, ConstExpr, ElementSection, ExportSection, Function, FunctionSection,
-    GlobalSection, GlobalType, ImportSection, InstructionSink, MemArg, Module, NameMap,
-    NameSection, RawSection, StartSection,
+    GlobalSection, GlobalType, ImportSection, InstructionSink, MemArg, MemArgTarget, Module,
+    NameMap, NameSection, RawSection, StartSection,
 };
 use wasmparser::ValType::{F64, I32};
 use wasmparser::{
@@ -113,7 +113,8 @@ fn fill_buffer(code: &mut InstructionSink, state: u32) {
     code.i64_store8(MemArg {
         offset: 0,
         align: 0,
-        memory_index: 0,
+        target: MemArgTarget::Memory(0),
+        ordering: None,
     });
     code.br(0).end().end();
 }
@@ -300,7 +301,9 @@ impl<'a> ParsedModule<'a> {
                 _ => match payload.as_section() {
                     Some((id, range)) => out.section(&RawSection {
                         id,
-                        data: module.get(range).ok_or(Error::InvalidCodeSectionSize)?,
+                        data: module
+                            .get(range.start as usize..range.end as usize)
+                            .ok_or(Error::InvalidCodeSectionSize)?,
                     }),
                     None => continue,
                 },

@@ -90,7 +90,10 @@ impl Shape {
                     (Some(index), Self::Keyed(inner)) if rng.random_bool(0.6) => {
                         return inner.edit(&mut items[index], other_kind, rng);
                     }
-                    (Some(index), _) => Some(items.remove(index)).filter(|_| rng.random_bool(0.25)),
+                    (Some(index), _) => {
+                        let item = items.remove(index);
+                        rng.random_bool(0.25).then_some(item)
+                    }
                     (None, Self::Keyed(inner)) => {
                         let mut item = inner.draw(rng);
                         item[ID] = json!(name);

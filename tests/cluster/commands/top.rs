@@ -23,7 +23,7 @@ async fn top_shows_the_load_of_nodes_buckets_and_plugins_and_a_dead_node() {
     let node = harness.node(1).await;
     // New siblings each time, because a remembered merge uses no fuel.
     let load = async {
-        for round in 0.. {
+        for round in 0..u32::MAX {
             let cart = format!(r#"{{"items":{{"milk":{round}}}}}"#);
             let found = node.try_get(getting("carts", "anna")).await;
             let context = found.expect("the get").context;

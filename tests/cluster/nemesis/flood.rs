@@ -84,7 +84,7 @@ async fn connection(url: String, number: u64, counts: Arc<Counts>) {
 
 async fn ask(node: &Node, first: u64, counts: &Counts) {
     let value = "x".repeat(VALUE_BYTES);
-    for turn in 0.. {
+    for turn in 0..u64::MAX {
         let key = format!("{}", (first * 7 + turn) % KEYS);
         match turn % 2 {
             0 => counts.count(node.try_put(putting(FLOOD, &key, &value)).await),

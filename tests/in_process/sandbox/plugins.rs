@@ -133,11 +133,10 @@ pub fn wrap(mut module: Vec<u8>, world: &str, contract: &str) -> Vec<u8> {
     let world = resolve
         .select_world(&[package], Some(world))
         .expect("the world exists");
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false)
         .expect("it embeds");
-    let encoder = ComponentEncoder::default()
-        .module(&module)
-        .expect("the module fits the world");
+    let mut encoder = ComponentEncoder::default();
+    encoder.module(&module).expect("the module fits the world");
     encoder.validate(true).encode().expect("it encodes")
 }
 

@@ -38,7 +38,7 @@ pub const ZIG: Tool = Tool {
 
 pub const ASC: Tool = Tool {
     name: "assemblyscript",
-    version: Some("0.28.20"),
+    version: Some("0.28.21"),
     variable: "REJOIN_ASC",
     candidates: &[&["node_modules/.bin/asc"], &["asc"]],
     probe: "--version",
@@ -47,7 +47,7 @@ pub const ASC: Tool = Tool {
 
 pub const JCO: Tool = Tool {
     name: "jco",
-    version: Some("1.42.0"),
+    version: Some("1.43.0"),
     variable: "REJOIN_JCO",
     candidates: &[&["node_modules/.bin/jco"], &["jco"]],
     probe: "--version",
@@ -56,7 +56,7 @@ pub const JCO: Tool = Tool {
 
 pub const TSC: Tool = Tool {
     name: "typescript",
-    version: Some("7.0.2"),
+    version: Some("7.1.2"),
     variable: "REJOIN_TSC",
     candidates: &[&["node_modules/.bin/tsc"], &["tsc"]],
     probe: "--version",
@@ -83,7 +83,7 @@ pub const GO: Tool = Tool {
 
 pub const WASM_MERGE: Tool = Tool {
     name: "binaryen",
-    version: Some("130"),
+    version: Some("132"),
     variable: "REJOIN_WASM_MERGE",
     candidates: &[&["node_modules/.bin/wasm-merge"], &["wasm-merge"]],
     probe: "--version",
@@ -118,7 +118,7 @@ pub const WASM_CARGO: Tool = Tool {
 /// Cargo calls it. It is only asked for its version.
 pub const RUSTC: Tool = Tool {
     name: "rustc",
-    version: Some("1.95"),
+    version: Some("1.100"),
     variable: "RUSTC",
     candidates: &[&["rustc"]],
     probe: "--version",

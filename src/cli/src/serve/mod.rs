@@ -166,14 +166,19 @@ pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {
         metrics: listener.as_ref().map(TcpListener::local_addr).transpose()?,
         ..config
     };
-    let pages = async { Some(Arc::clone(&monitoring).serve(listener?).await) };
+    let pages = async {
+        if let Some(listener) = listener {
+            Arc::clone(&monitoring).serve(listener).await
+        }
+        std::future::pending::<!>().await
+    };
     let systemd = Systemd::default();
     let stalled = start_progress::watch(meter, config.start_stall_timeout, &monitoring, &systemd);
     tokio::select! {
         ended = run_node(config, secrets, &monitoring, &systemd, format) => ended,
         error = stalled => Err(error),
-        Some(never) = pages => match never {},
-        never = systemd.feed_watchdog() => match never {},
+        never = pages => never,
+        never = systemd.feed_watchdog() => never,
     }
 }
 

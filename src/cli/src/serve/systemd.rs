@@ -11,7 +11,6 @@ use rejoin_server::runtime::shard_router::ShardRouter;
 use rejoin_system::running_time::timeout;
 use rejoin_system::supervisor::blocking;
 use sd_notify::NotifyState;
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -54,9 +53,9 @@ impl Systemd {
 
     /// Sends keep-alives while the node is alive. Also before it is ready, because the watchdog keeps running through a restart in
     /// place.
-    pub async fn feed_watchdog(&self) -> Infallible {
+    pub async fn feed_watchdog(&self) -> ! {
         let Some(period) = sd_notify::watchdog_enabled() else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         let interval = (period / KEEP_ALIVES_PER_PERIOD).max(Duration::from_millis(1));
         loop {

@@ -9,8 +9,6 @@ use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{GuestFailure, shown};
 use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace};
 
-/// How Wasmtime says that a guest handed over more than `Store::set_hostcall_fuel`; a test holds it to it.
-const TOO_MUCH_DATA: &str = "fuel allocated for hostcalls has been exhausted";
 /// How Wasmtime says that a guest made more than `GUEST_HANDLES_MAX`; a test holds it to it.
 const TOO_MANY_HANDLES: &str = "store handle limit exceeded";
 /// Functions of the guest that are named in the message of a trap.
@@ -37,6 +35,11 @@ pub(super) fn failure(
             digest,
             message: format!("starting it used all of its {GUEST_INIT_FUEL} units of fuel"),
         },
+        (Some(Trap::HostcallFuelExhausted), Phase::Call) => {
+            let limit = budget.output_bytes;
+            let message = format!("it is larger than {limit} bytes, the limit here");
+            GuestFailure::BadAnswer { digest, message }
+        }
         (Some(Trap::Interrupt), _) => {
             let limit_ms = budget.wall_ms;
             GuestFailure::OutOfTime { digest, limit_ms }
@@ -45,7 +48,7 @@ pub(super) fn failure(
             digest,
             message: shown(&trapped(trap, error, host)),
         },
-        (None, phase) => without_trap(digest, error, host, phase, budget),
+        (None, phase) => without_trap(digest, error, host, phase),
     }
 }
 
@@ -55,7 +58,6 @@ fn without_trap(
     error: &wasmtime::Error,
     host: &Host,
     phase: Phase,
-    budget: &Budget,
 ) -> GuestFailure {
     let message = error.root_cause().to_string();
     if error.is::<PoolConcurrencyLimitError>() {
@@ -73,12 +75,6 @@ fn without_trap(
             };
         }
         (Phase::Start, None) => return GuestFailure::Host { digest, message },
-        (Phase::Call, _) if message.contains(TOO_MUCH_DATA) => {
-            format!(
-                "it is larger than {} bytes, the limit here",
-                budget.output_bytes
-            )
-        }
         (Phase::Call, _) => shown(&message),
     };
     GuestFailure::BadAnswer { digest, message }

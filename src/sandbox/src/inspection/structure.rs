@@ -6,6 +6,7 @@
 //!
 //! Invariant: takes time proportional to the bytes and a fixed amount of memory and stack.
 
+use crate::offsets::indices;
 use crate::upload_error::UploadError;
 use rejoin_core::limits::{
     GUEST_INSTANCES_MAX, GUEST_MEMORY_BYTES_MAX, GUEST_TABLE_ELEMENTS_MAX, PLUGIN_BYTES_DEFAULT,
@@ -155,7 +156,7 @@ impl Counts {
             Payload::CoreTypeSection(r) => count(&mut self.types, r.count(), "types", items),
             Payload::ComponentTypeSection(r) => {
                 count(&mut self.types, r.count(), "types", items)?;
-                self.add_type_depth(&bytes[r.range()])
+                self.add_type_depth(&bytes[indices(r.range())])
             }
             Payload::ImportSection(r) => count(&mut self.imports, r.count(), "imports", items),
             Payload::ComponentImportSection(r) => {
@@ -251,7 +252,7 @@ impl Counts {
 fn check_function(body: &FunctionBody, limits: &StructureLimits) -> Result<(), UploadError> {
     let Range { start, end } = body.range();
     let mut size = 0;
-    let bytes = (end - start) as u64;
+    let bytes = end - start;
     add(
         &mut size,
         bytes,

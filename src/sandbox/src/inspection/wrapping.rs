@@ -6,6 +6,7 @@
 //! Invariant: same module, same component; whatever the module says of types is not read.
 
 use super::contract::OURS;
+use crate::offsets::indices;
 use crate::upload_error::UploadError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use wasmparser::{Parser, Payload};
@@ -19,6 +20,8 @@ const QUERY: &str = include_str!("../../wit/query-v1/plugin.wit");
 const LIBRARY: &str = include_str!("../../wit/library-v1/plugin.wit");
 /// The contract's mangled names, and those that wit-bindgen's Rust emits today.
 const MANGLED: [&str; 2] = ["cm32p2|rejoin:plugin/", "rejoin:plugin/"];
+/// Interfaces keep their full versions in their names, as in the components that build tools make.
+const CANONICAL_NAMES: bool = false;
 
 /// Wraps a valid core module.
 pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
@@ -57,12 +60,18 @@ fn encode(mut module: Vec<u8>, worlds: &[(&str, &str)]) -> Result<Vec<u8>, Strin
         let world = resolve
             .select_world(&[package], Some(world))
             .map_err(|error| format!("{error:#}"))?;
-        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
-            .map_err(|error| format!("{error:#}"))?;
+        embed_component_metadata(
+            &mut module,
+            &resolve,
+            world,
+            StringEncoding::UTF8,
+            CANONICAL_NAMES,
+        )
+        .map_err(|error| format!("{error:#}"))?;
     }
     ComponentEncoder::default()
         .module(&module)
-        .and_then(|mut encoder| encoder.encode())
+        .and_then(|encoder| encoder.encode())
         .map_err(|error| format!("{error:#}"))
 }
 
@@ -153,9 +162,10 @@ fn without_world(module: &[u8]) -> Result<Vec<u8>, UploadError> {
         let describes =
             matches!(&payload, Payload::CustomSection(c) if c.name().starts_with("component-type"));
         if let (Some((id, range)), false) = (payload.as_section(), describes) {
+            let section = &module[indices(range)];
             plain.push(id);
-            write_number(&mut plain, range.len());
-            plain.extend_from_slice(&module[range]);
+            write_number(&mut plain, section.len());
+            plain.extend_from_slice(section);
         }
     }
     Ok(plain)

@@ -55,7 +55,7 @@ fn families() -> Vec<[Bytes; 3]> {
     families.push(binary([0.0, -0.0, f64::NAN].map(f64::to_le_bytes)));
     families.push([1u32, 2, 4].map(|n| Bytes::copy_from_slice(&n.to_le_bytes())));
     families.push([&b"\xff"[..], b"\x00", b"\x80\x00"].map(Bytes::from_static));
-    families.push([b'x', b'y', b'z'].map(|byte| Bytes::from(vec![byte; 2_000])));
+    families.push(b"xyz".map(|byte| Bytes::from(vec![byte; 2_000])));
     families
 }
 

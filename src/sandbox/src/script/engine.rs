@@ -91,7 +91,7 @@ impl ScriptEngine {
         let mut linker = Linker::new(module.engine());
         linker.func_wrap("cm32p2|rejoin:plugin/log@1", "emit", emit)?;
         let pages = u32::try_from(SHARED.parts.pages)?;
-        let memory = Memory::new(&mut store, MemoryType::new(pages, None))?;
+        let memory = Memory::new(&mut store, MemoryType::new(pages, None)?)?;
         for (address, data) in &SHARED.parts.data {
             memory.write(&mut store, *address, data)?;
         }

@@ -4,6 +4,7 @@
 
 use super::modules::STAMP;
 use super::refusal::refused;
+use crate::offsets::indices;
 use crate::script_code::ENGINE;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
@@ -74,7 +75,7 @@ pub(super) fn plugin(
             other => match other.as_section() {
                 Some((id, range)) => module.section(&RawSection {
                     id,
-                    data: &ENGINE[range],
+                    data: &ENGINE[indices(range)],
                 }),
                 None => continue,
             },

@@ -162,10 +162,12 @@ impl Packed {
 
 fn settings() -> LibrarySettings {
     let test = std::env::current_exe().expect("a path");
+    // Cargo does not tell the tests of another package where the binary is. It lies in a folder above this test.
+    let mut places = test.ancestors().map(|folder| folder.join("rejoin"));
     let compiler = std::env::var_os("REJOIN_BINARY")
-        .map_or_else(|| test.with_file_name("../rejoin"), Into::into);
-    let compiler = compiler
-        .canonicalize()
+        .map(Into::into)
+        .or_else(|| places.find(|place| place.is_file()))
+        .and_then(|path| path.canonicalize().ok())
         .expect("the binary compiles scripts: run `cargo build`, or set REJOIN_BINARY");
     let mut settings = LibrarySettings::new(compiler, 1, PLUGIN_BYTES_MAX);
     settings.native_cache = rejoin_system::files::native_cache();

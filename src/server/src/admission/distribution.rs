@@ -10,7 +10,6 @@ use super::pauses::{PauseWatch, unread_bytes};
 use super::slots::{ConnectionSlot, ConnectionSlots};
 use rejoin_core::limits::PAUSE_MS_MIN;
 use rejoin_core::limits::transport::OPENING_TIMEOUT_MS;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,7 +65,7 @@ impl Distributor {
     }
 
     /// `on_full` is told of each connection that is closed because all slots stay busy.
-    pub async fn run(mut self, on_full: impl Fn(SocketAddr)) -> Infallible {
+    pub async fn run(mut self, on_full: impl Fn(SocketAddr)) -> ! {
         loop {
             if let Err(error) = self.accept(&on_full).await {
                 tracing::warn!(%error, "a connection was not accepted");
@@ -136,8 +135,8 @@ mod tests {
         let test = tokio::time::timeout(Duration::from_secs(120), test(address, threads));
         tokio::select! {
             ended = test => ended.expect("each connection reaches the expected thread"),
-            never = distributor.run(|_| panic!("there are enough slots")) => match never {},
-            never = pauses.run() => match never {},
+            never = distributor.run(|_| panic!("there are enough slots")) => never,
+            never = pauses.run() => never,
         }
     }
 

@@ -10,7 +10,6 @@
 use futures_util::Stream;
 use futures_util::task::AtomicWaker;
 use rejoin_core::limits::{PAUSE_CHECK_MS, PAUSE_MS_MIN};
-use std::convert::Infallible;
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -94,7 +93,7 @@ impl PauseWatch {
         })
     }
 
-    pub async fn run(&self) -> Infallible {
+    pub async fn run(&self) -> ! {
         loop {
             tokio::time::sleep(Duration::from_millis(PAUSE_CHECK_MS)).await;
             self.check(self.now());

@@ -20,7 +20,11 @@ pub const PROBLEM_JSON: &str = "application/problem+json";
 
 /// Why a request failed.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Problem {
+pub struct Problem(#[schema(inline)] Box<Members>);
+
+// Boxed, because every handler returns a `Result` that has room for them.
+#[derive(Debug, Serialize, ToSchema)]
+struct Members {
     /// `urn:rejoin:error:` and the reason.
     r#type: String,
     /// The name of the HTTP status.
@@ -42,23 +46,23 @@ pub struct Problem {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     metadata: BTreeMap<String, String>,
     #[serde(skip)]
-    headers: Box<HeaderMap>,
+    headers: HeaderMap,
 }
 
 impl Problem {
     /// Adds headers to the response.
     pub fn with(mut self, headers: HeaderMap) -> Self {
-        self.headers.extend(headers);
+        self.0.headers.extend(headers);
         self
     }
 
     /// Whether the write may be stored.
     pub fn is_unknown(&self) -> bool {
-        self.outcome.as_deref() == Some(Outcome::Unknown.as_str())
+        self.0.outcome.as_deref() == Some(Outcome::Unknown.as_str())
     }
 
     pub fn status(&self) -> StatusCode {
-        StatusCode::from_u16(self.status).expect("it was a status")
+        StatusCode::from_u16(self.0.status).expect("it was a status")
     }
 }
 
@@ -66,9 +70,9 @@ impl From<Status> for Problem {
     fn from(status: Status) -> Self {
         let info = status.get_details_error_info();
         let mut problem = Self::from(status::of_item(&status));
-        problem.metadata = info.into_iter().flat_map(|info| info.metadata).collect();
-        problem.metadata.remove("outcome");
-        problem.metadata.remove(RetryHint::METADATA);
+        problem.0.metadata = info.into_iter().flat_map(|info| info.metadata).collect();
+        problem.0.metadata.remove("outcome");
+        problem.0.metadata.remove(RetryHint::METADATA);
         problem.with(passed_out(status.metadata().as_ref()))
     }
 }
@@ -80,7 +84,7 @@ impl From<ItemError> for Problem {
         if error.outcome == Outcome::Unknown.as_str() {
             status = without_retry(status);
         }
-        Self {
+        Self(Box::new(Members {
             r#type: format!("urn:rejoin:error:{}", error.reason),
             title: status.canonical_reason().unwrap_or_default(),
             status: status.as_u16(),
@@ -90,15 +94,15 @@ impl From<ItemError> for Problem {
             outcome: Some(error.outcome).filter(|outcome| !outcome.is_empty()),
             retry: Some(error.retry).filter(|retry| !retry.is_empty()),
             metadata: BTreeMap::new(),
-            headers: Box::default(),
-        }
+            headers: HeaderMap::new(),
+        }))
     }
 }
 
 impl IntoResponse for Problem {
     fn into_response(mut self) -> Response {
         let status = self.status();
-        let mut headers = std::mem::take(&mut *self.headers);
+        let mut headers = std::mem::take(&mut self.0.headers);
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }

@@ -4,7 +4,6 @@
 
 use crate::node::{Node, Readiness};
 use rejoin_wire::proto::v1::kv_server::SERVICE_NAME;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic_health::ServingStatus;
@@ -25,10 +24,10 @@ pub async fn set_not_serving(health: &HealthReporter) {
 }
 
 /// Says whether the node serves; never ends.
-pub async fn report(node: Arc<Node>, mut health: HealthReporter) -> Infallible {
+pub async fn report(node: Arc<Node>, mut health: HealthReporter) -> ! {
     tokio::select! {
-        never = follow_membership(&node, &health) => match never {},
-        never = follow_readiness(&node, &health) => match never {},
+        never = follow_membership(&node, &health) => never,
+        never = follow_readiness(&node, &health) => never,
         () = node.no_longer_serves() => {}
     }
     set_not_serving(&health).await;
@@ -41,7 +40,7 @@ pub async fn report(node: Arc<Node>, mut health: HealthReporter) -> Infallible {
     std::future::pending().await
 }
 
-async fn follow_membership(node: &Node, health: &HealthReporter) -> Infallible {
+async fn follow_membership(node: &Node, health: &HealthReporter) -> ! {
     loop {
         node.has_started().await;
         set_member(health, ServingStatus::Serving).await;
@@ -50,7 +49,7 @@ async fn follow_membership(node: &Node, health: &HealthReporter) -> Infallible {
     }
 }
 
-async fn follow_readiness(node: &Node, health: &HealthReporter) -> Infallible {
+async fn follow_readiness(node: &Node, health: &HealthReporter) -> ! {
     let mut reported = ServingStatus::NotServing;
     loop {
         // Disks tend to fill together, and clients must still reach a node to read, and to free space.

@@ -160,7 +160,7 @@ pub async fn serve_clients(
     });
     tokio::select! {
         () = serving => Ok(()),
-        never = joining => match never {},
+        never = joining => never,
     }
 }
 

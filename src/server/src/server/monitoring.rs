@@ -28,7 +28,6 @@ use rejoin_security::transport::Transport;
 use rejoin_system::progress::WorkProgress;
 use rejoin_system::supervisor::for_request;
 use rustls::ServerConfig;
-use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -85,7 +84,7 @@ impl Monitoring {
     }
 
     /// Serves the pages until the future is dropped.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener) -> Infallible {
+    pub async fn serve(self: Arc<Self>, listener: TcpListener) -> ! {
         if self.readers == MetricsReaders::Nobody {
             tracing::warn!("{NOT_OPEN}");
         }

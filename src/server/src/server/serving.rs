@@ -61,7 +61,7 @@ impl Listener {
                 tokio::select! {
                     served = serving => return served,
                     _ = dropped => {}
-                    never = pauses.run() => match never {},
+                    never = pauses.run() => never,
                 }
                 // Returning would be reported as a failure, ahead of its cause.
                 pending().await
@@ -70,7 +70,7 @@ impl Listener {
         }
         tokio::select! {
             () = stop => {}
-            never = distributor.run(|remote| self.acceptor.on_full(remote)) => match never {},
+            never = distributor.run(|remote| self.acceptor.on_full(remote)) => never,
         }
         for (ended, _keeps) in servers {
             ended.wait().await;

@@ -280,7 +280,8 @@ fn a_copy_equals_gets_under_every_policy_while_siblings_come_and_expire() {
         for step in 0..100 {
             let written = keys.choose(&mut rng).unwrap();
             let value = ["keep", "drop", "x", "y", "z"].choose(&mut rng).unwrap();
-            let ttl = Ttl::of(Some(rng.random_range(1..3_000)).filter(|_| rng.random_bool(0.7)));
+            let ttl_ms = rng.random_range(1..3_000);
+            let ttl = Ttl::of(rng.random_bool(0.7).then_some(ttl_ms));
             match rng.random_range(0..10) {
                 0 => cluster.delete("a", written),
                 1 => consumer.cursor.reset(),

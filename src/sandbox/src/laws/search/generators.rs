@@ -278,8 +278,7 @@ impl<'a> CaseEditor<'a> {
                 .concat()
             }
             13 | 14 => {
-                let mark =
-                    self.constant(33..48, &[b'#', b'@', b'?', b'|', b'~'].map(i64::from)) as u8;
+                let mark = self.constant(33..48, &b"#@?|~".map(i64::from)) as u8;
                 [&key[..], &[mark], self.rng.pick(&[&word[..], b"3"])].concat()
             }
             15 => self.rng.pick(&COMMON_KEYS).into(),
