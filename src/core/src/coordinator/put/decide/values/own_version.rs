@@ -9,7 +9,8 @@ use crate::coordinator::request::Ttl;
 
 /// A put sets a typed key's expiry if it names one that lies ahead. If it names none, it can only extend it.
 pub(super) fn own_version(turn: &WriteTurn) -> Version {
-    let (request, bucket) = (turn.write().request(), &turn.guests.bucket);
+    let request = turn.write().request();
+    let bucket = &turn.guests.bucket;
     let mut own = request.version.clone();
     if !bucket.is_typed() || own.is_tombstone() {
         return own;
