@@ -3,6 +3,7 @@
 // Invariant: after the unknown outcome of an attempt without a token, an operation is sent again only in an `exact`
 // bucket. Elsewhere the next coordinator may not have its receipt, and would apply it a second time.
 
+import { bytesToHex } from "@noble/hashes/utils.js";
 import { sizeOf } from "./batch.ts";
 import { type Descriptions, routeOf } from "./descriptions.ts";
 import { UnknownOutcomeError } from "./errors.ts";
@@ -15,7 +16,7 @@ import { Write } from "./write-state.ts";
 
 /** Text, so that it can travel in JSON or as an `Idempotency-Key`. */
 export function randomRequestId(): string {
-  return crypto.getRandomValues(new Uint8Array(16)).toHex();
+  return bytesToHex(crypto.getRandomValues(new Uint8Array(16)));
 }
 
 export async function sendOperation(

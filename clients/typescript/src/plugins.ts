@@ -2,6 +2,7 @@
 //
 // Runs no plugin. `examples/notes` shows how to run a downloaded resolver in a browser.
 
+import { bytesToHex } from "@noble/hashes/utils.js";
 import { createClient } from "@connectrpc/connect";
 import type { Upload } from "./channel.ts";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
@@ -57,7 +58,7 @@ export function downloadResolver(nodes: Nodes, bucket: string, options: RequestO
     const wasm = await concatenate(
       createClient(Plugins, transport).download({ bucket, digest: binding.plugin }, attempt),
     );
-    const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", wasm)).toHex();
+    const digest = bytesToHex(new Uint8Array(await crypto.subtle.digest("SHA-256", wasm)));
     if (digest !== binding.plugin) throw new Error(`the download has the digest ${digest}, expected ${binding.plugin}`);
     return { digest, wasm, params: binding.params };
   });
