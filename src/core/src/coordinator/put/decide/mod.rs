@@ -23,8 +23,8 @@ pub use edits::check_expiry;
 use turn::{Decision, Halt, WriteTurn};
 pub use value_check::{CheckedValue, check_value, needs_value_check};
 
-/// A step sees only as much of the key as [`WriteNeeds`](super::needs::WriteNeeds) has asked for. `local` is none for a put that
-/// goes on without its turn; such a put has no request id.
+/// The steps see the key as `turn.object`, which is only as current as [`WriteNeeds`](super::needs::WriteNeeds) has asked for. `local`
+/// is none for a put that goes on without its turn; such a put has no request id.
 pub fn decide(
     mut turn: WriteTurn,
     local: Option<LocalCopy<'_>>,
@@ -37,6 +37,7 @@ pub fn decide(
         if let Some(refusal) = turn.checked_value.refusal.take() {
             turn.refuse_fresh(|_| Err(refusal.clone()))?;
         }
+        // Only a bucket that merges edits has a document.
         let document = edits::current_document(&turn).await?;
         conditions::check(&mut turn, document.as_ref())?;
 

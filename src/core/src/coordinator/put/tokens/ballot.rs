@@ -1,4 +1,4 @@
-//! Counts the answers to one offer until none of them is an acceptance.
+//! Tracks the refusals and failures of one offer, for as long as no decider has accepted it.
 //!
 //! Invariant: an offer is lost only if no decider can ever accept it. A silence or a broken connection proves nothing.
 

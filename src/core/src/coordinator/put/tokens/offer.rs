@@ -52,7 +52,7 @@ pub struct OfferRefusal {
     pub object: Object,
 }
 
-/// The later causes are more likely to pass.
+/// The order matters: a cause that is listed later is more likely to be temporary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefusalCause {
     /// It is another process than the token names.

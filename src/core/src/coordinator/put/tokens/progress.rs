@@ -38,7 +38,7 @@ pub enum Basis {
     Exactly(Object),
     /// It includes a write that was not decided.
     Offered,
-    /// That write may never be stored.
+    /// The undecided write that it included has been given up, so the put must start over.
     Undermined,
 }
 

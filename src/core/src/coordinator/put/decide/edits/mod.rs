@@ -163,7 +163,7 @@ fn reviews(drafting: &Drafting, draft: &Draft, shown: &[Version]) -> Vec<Review>
             deleted = [left, &[Version::tombstone(drafting.wall_ms)]].concat();
             &deleted
         }
-        // Nothing of a deferred save may be shown yet.
+        // A save that waits for missing writes can leave no document to show, so its own value is judged.
         [] => std::slice::from_ref(&request.version),
         shown => shown,
     };

@@ -66,7 +66,7 @@ impl<'t> Put<'t> {
         let bucket = &*turn.guests.bucket;
         let mut context = write.checked.as_ref().unwrap_or(&request.context).clone();
         if bucket.is_typed() && write.checked.is_none() && context.omits_own_write {
-            // It must replace nothing. An empty context would count as none, so this one names a node.
+            // It must replace nothing. The routing hint keeps the context from counting as absent, which would make a delete blind.
             context = Context::default();
             context.fastest = Some(turn.me.clone());
         }
