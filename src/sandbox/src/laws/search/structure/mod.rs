@@ -1,5 +1,5 @@
 //! Tries prepared cases that random edits almost never make: equivalent Unicode, colliding hashes, turning points of the calendar,
-//! deep nesting, long chains of references and very large results.
+//! inexact decimals, deep nesting, long chains of references and very large results.
 //!
 //! Each kind of case is made only where a sample has the structure for it. This runs before the guided search and spends that
 //! search's fuel, but uses none of its random numbers and adds nothing to its corpus.
@@ -9,6 +9,7 @@
 mod calendar;
 mod chains;
 mod collisions;
+mod decimals;
 mod items;
 mod nesting;
 mod probe;
@@ -107,6 +108,7 @@ impl<'s, 'a> StructureSearch<'s, 'a> {
         self.try_kind(patterns, |pattern| collisions::probes(pattern.longest()))?;
         self.try_kind(patterns, |pattern| nesting::probes(&pattern.values))?;
         self.try_kind(patterns, |pattern| chains::probes(&pattern.values))?;
+        self.try_kind(patterns, |pattern| decimals::probes(pattern.longest()))?;
         self.try_large_results(patterns)
     }
 
