@@ -612,24 +612,28 @@ async fn a_node_that_reads_on_without_a_byte_ends_cleanly_when_it_is_told_to_and
 async fn node_without_room_for_a_new_bucket_waits_for_room_and_does_not_end() {
     for &storage in ENGINES {
         let scene = Scene::of(storage, 1).await;
-        scene.disks[0].use_up();
+        let waits = || scene.log(0).matches(WAITS).count();
         let mut buckets = 0;
+        // Another write may meet the full disk first. The node then recovers, and the disk is filled again.
         while !scene.log(0).contains("the metadata cannot be stored") {
-            buckets += 1;
-            assert!(buckets < 500, "{storage:?}: the disk never filled");
-            let name = format!("bucket-{buckets}");
-            scene.nodes[1]
-                .create(&name, proto::Properties::default())
-                .await;
+            let before = waits();
+            scene.disks[0].use_up();
+            while waits() == before {
+                buckets += 1;
+                assert!(buckets < 500, "{storage:?}: {}", scene.log(0));
+                let name = format!("bucket-{buckets}");
+                scene.nodes[1]
+                    .create(&name, proto::Properties::default())
+                    .await;
+            }
+            scene.disks[0].empty();
+            until("it takes values", async || {
+                assert!(!scene.log(0).contains("stopped itself"), "{}", scene.log(0));
+                let stored = put(&scene.nodes[0], "probe").await;
+                stored.is_ok_and(|stored| stored.coordinator == "n1")
+            })
+            .await;
         }
-        until("it waits", async || scene.log(0).contains(WAITS)).await;
-        scene.disks[0].empty();
-        until("it takes values", async || {
-            assert!(!scene.log(0).contains("stopped itself"), "{}", scene.log(0));
-            let stored = put(&scene.nodes[0], "probe").await;
-            stored.is_ok_and(|stored| stored.coordinator == "n1")
-        })
-        .await;
         scene.check_processes();
     }
 }
