@@ -1,6 +1,6 @@
 // How the values of a program become the bytes that a bucket stores.
 
-import { encodeJson } from "./json-encoder.ts";
+import { encodeJson, stringify } from "./json-encoder.ts";
 import { restoreNumbers } from "./numbers.ts";
 
 export interface Codec<T> {
@@ -90,5 +90,5 @@ export function encodeText<T>(codec: Codec<T>, value: T): string {
 
 /** As `encodeText`, for comparing only: a stored document opens even if its value could not be written. */
 export function snapshotOf<T>(codec: Codec<T>, value: T): string {
-  return codec.encode === encodeValue ? (JSON.stringify(value) ?? "null") : encodeText(codec, value);
+  return codec.encode === encodeValue ? (stringify(value) ?? "null") : encodeText(codec, value);
 }

@@ -5,8 +5,10 @@
 //
 // Invariant: the codec reads at most `TRIAL_LENGTH_MAX` for one save.
 
-import { fieldsOf, isArray, isObject, objectOf, partsOf } from "./json-text.ts";
+import { fieldsOf, isArray, isObject, objectOf } from "./json-text.ts";
 import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
+import { Pairs } from "./pairs.ts";
+import { equalEndsOf, type Splitter } from "./parts.ts";
 import { type Path, valueAt } from "./read-back.ts";
 
 const TRIAL_LENGTH_MAX = 128 * 1024;
@@ -22,21 +24,26 @@ interface Place {
   steps: string[];
 }
 
-/** By the name of each field that may have a default, the objects that have it. */
-type Candidates = Map<string, Place[]>;
+interface Search {
+  /** By the name of each field that may have a default, the objects that have it. */
+  candidates: Map<string, Place[]>;
+  splitter: Splitter;
+}
 
 /** The `defaults` of a save, if it has any. `show` decodes a document and encodes it again. */
 export function findDefaults(
   from: string | undefined,
   to: string,
   layout: Layout,
+  splitter: Splitter,
   show: (json: string) => string,
 ): string | undefined {
   if (to.length > (from?.length ?? 0) + TRIAL_LENGTH_MAX) return undefined;
   // Most saves change one number or string, and this check costs far less than taking the documents apart.
-  if (!/[{,]/.test(withoutEqualEnds(from ?? "", to)[1])) return undefined;
-  const candidates: Candidates = new Map();
-  const write = outlineOf(from, to, layout, { path: [], steps: [] }, candidates);
+  const [start, end] = equalEndsOf(from ?? "", to);
+  if (!/[{,]/.test(to.slice(start, to.length - end))) return undefined;
+  const candidates: Search["candidates"] = new Map();
+  const write = outlineOf(from, to, layout, { path: [], steps: [] }, { candidates, splitter });
   if (candidates.size === 0) return undefined;
   const outline = write();
   const trials = Math.floor(TRIAL_LENGTH_MAX / outline.length);
@@ -69,51 +76,46 @@ function noteEqual(whole: unknown, shown: unknown, at: Place, paths: Set<string>
 }
 
 /** Returns a function that writes the outline, which most saves do not need. */
-function outlineOf(from: string | undefined, to: string, layout: Layout, at: Place, found: Candidates): () => string {
-  if (from !== to && isObject(to)) return outlineOfFields(from, to, layout, at, found);
-  if (from !== to && isArray(to) && idFieldOf(layout) !== undefined) return outlineOfItems(from, to, layout, at, found);
-  return () => (from === undefined ? to : shortened(to));
+function outlineOf(from: string | undefined, to: string, layout: Layout, at: Place, search: Search): () => string {
+  if (from !== to && isObject(to)) return outlineOfFields(from, to, layout, at, search);
+  if (from !== to && isArray(to) && idFieldOf(layout) !== undefined)
+    return outlineOfItems(from, to, layout, at, search);
+  return () => (from === undefined ? to : shortened(to, search.splitter));
 }
 
-function outlineOfFields(from: string | undefined, to: string, layout: Layout, at: Place, found: Candidates) {
-  const old = from !== undefined && isObject(from) ? fieldsOf(from) : undefined;
-  const fields = fieldsOf(to);
+function outlineOfFields(from: string | undefined, to: string, layout: Layout, at: Place, search: Search) {
+  const old = from !== undefined && isObject(from) ? fieldsOf(from, search.splitter) : undefined;
+  const fields = fieldsOf(to, search.splitter);
   const parts: [string, () => string][] = [];
   for (const [name, value] of fields) {
     const before = old?.get(name);
     if (before === value && fields.size > RECORD_FIELDS_MAX) continue;
     if (before === undefined || (isObject(value) && !isObject(before))) {
-      const owners = found.get(name) ?? [];
+      const owners = search.candidates.get(name) ?? [];
       owners.push(at);
-      found.set(name, owners);
+      search.candidates.set(name, owners);
     }
-    parts.push([name, outlineOf(before, value, layoutOfField(layout, name), fieldOf(at, name), found)]);
+    parts.push([name, outlineOf(before, value, layoutOfField(layout, name), fieldOf(at, name), search)]);
   }
   return () => objectOf(parts.map(([name, write]) => [name, write()]));
 }
 
-function outlineOfItems(from: string | undefined, to: string, layout: Layout, at: Place, found: Candidates) {
+function outlineOfItems(from: string | undefined, to: string, layout: Layout, at: Place, search: Search) {
   const idOf = (item: string) => (isObject(item) ? fieldsOf(item).get(idFieldOf(layout) ?? "") : undefined) ?? "null";
-  const all = partsOf(to);
-  const [old, items] = withoutEqualEnds(from !== undefined && isArray(from) ? partsOf(from) : [], all);
+  const before = search.splitter.split(from !== undefined && isArray(from) ? from : "[]");
+  const after = search.splitter.split(to);
+  const { oldLeft, newLeft } = new Pairs(before.length, after.length, before.comparedWith(after));
+  const old = oldLeft.map((index) => before.get(index) as string);
+  const items = newLeft.map((index) => after.get(index) as string);
   const [known, kept] = [new Set(old), new Set(items)];
   const changed = new Map(old.filter((item) => !kept.has(item)).map((item) => [idOf(item), item]));
   const parts = items
     .filter((item) => !known.has(item))
     .map((item, index) => {
       const place = { path: [...at.path, index], steps: [...at.steps, idOf(item)] };
-      return outlineOf(changed.get(idOf(item)), item, layoutOfItems(layout), place, found);
+      return outlineOf(changed.get(idOf(item)), item, layoutOfItems(layout), place, search);
     });
-  return () => (parts.length > 0 ? `[${parts.map((write) => write()).join()}]` : shortened(to));
-}
-
-function withoutEqualEnds<List extends string | string[]>(one: List, other: List): [List, List] {
-  const shorter = Math.min(one.length, other.length);
-  let start = 0;
-  while (start < shorter && one[start] === other[start]) start++;
-  let end = 0;
-  while (start + end < shorter && one[one.length - 1 - end] === other[other.length - 1 - end]) end++;
-  return [one.slice(start, one.length - end), other.slice(start, other.length - end)] as [List, List];
+  return () => (parts.length > 0 ? `[${parts.map((write) => write()).join()}]` : shortened(to, search.splitter));
 }
 
 function fieldOf({ path, steps }: Place, name: string): Place {
@@ -121,10 +123,10 @@ function fieldOf({ path, steps }: Place, name: string): Place {
 }
 
 /** A value that the codec is likely to take in place of this one. An array keeps one item, in case it must not be empty. */
-function shortened(json: string): string {
+function shortened(json: string, splitter: Splitter): string {
   if (json.length <= SHORT_LENGTH) return json;
-  if (isArray(json)) return `[${partsOf(json).slice(0, 1).map(shortened).join()}]`;
+  if (isArray(json)) return `[${shortened(splitter.split(json).get(0) ?? "", splitter)}]`;
   if (!isObject(json)) return JSON.stringify(String(JSON.parse(json)).slice(0, SHORT_LENGTH));
-  const fields = [...fieldsOf(json)];
-  return objectOf(fields.length > RECORD_FIELDS_MAX ? [] : fields.map(([name, value]) => [name, shortened(value)]));
+  if (splitter.split(json).length > 2 * RECORD_FIELDS_MAX) return "{}";
+  return objectOf(Array.from(fieldsOf(json, splitter), ([name, value]) => [name, shortened(value, splitter)]));
 }

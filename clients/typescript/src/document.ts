@@ -266,7 +266,7 @@ export class OpenDocument<T> {
     const [shown, siblings] = [decode(), this.#siblingsOf(documents)];
     // A codec may put the same default objects into every value that it decodes, or even return the same value.
     const empty = this.#tryDecode("{}");
-    const others = () => [empty, this.#tryDecode(this.#base.documents[0] ?? "{}")];
+    const others = () => (mayFillIn(codec) ? [empty, this.#tryDecode(this.#base.documents[0] ?? "{}")] : []);
     const merge = new InPlaceMerge(this.#holdsCopies || this.#value === empty ? undefined : this.#value, others);
     let value = merge.merge(shown, layout) as T;
     let seen = (merge.isChanged ? undefined : current) ?? snapshotOf(codec, value);

@@ -9,6 +9,9 @@ import { marksOf, Pairs } from "./pairs.ts";
 
 type Fields = Record<string, unknown>;
 
+/** Comparing an array or an object of this size again costs more than remembering the result. */
+const MANY_PARTS = 32;
+
 export class InPlaceMerge {
   /** An instance of a class was kept. Its private fields, which a merge cannot see, may be out of date. */
   hasKeptInstance = false;
@@ -17,6 +20,8 @@ export class InPlaceMerge {
   readonly #root: unknown;
   readonly #others: () => unknown[];
   #shared: Set<unknown> | undefined;
+  /** Large objects, each with the one that it equals. A merge compares a part once for each level above it. */
+  readonly #equals = new Map<unknown, unknown>();
 
   /** `others` returns values that may share parts with `root`, such as the defaults of its type. */
   constructor(root: unknown, others: () => unknown[]) {
@@ -102,24 +107,36 @@ export class InPlaceMerge {
   #isEqual(one: unknown, other: unknown): boolean {
     if (one === other) return true;
     if (!isAlike(one, other)) return false;
-    if (Array.isArray(one)) {
-      const items = other as unknown[];
-      return one.length === items.length && one.every((item, index) => this.#isEqual(item, items[index]));
-    }
-    if (one instanceof Date) return one.getTime() === (other as Date).getTime();
+    if (Array.isArray(one)) return this.#hasEqualItems(one, other as unknown[]);
     if (!isPlain(one)) {
+      if (one instanceof Date) return one.getTime() === (other as Date).getTime();
       if (!isRecord(one)) return false;
       this.hasKeptInstance = true;
     }
-    let unmatched = Object.keys(other as Fields).length;
+    return this.#hasEqualFields(one as Fields, other as Fields);
+  }
+
+  #hasEqualItems(one: unknown[], other: unknown[]): boolean {
+    if (one.length !== other.length) return false;
+    const isLarge = one.length >= MANY_PARTS;
+    if (isLarge && this.#equals.get(one) === other) return true;
+    for (let index = 0; index < one.length; index++) if (!this.#isEqual(one[index], other[index])) return false;
+    if (isLarge) this.#equals.set(one, other);
+    return true;
+  }
+
+  #hasEqualFields(one: Fields, other: Fields): boolean {
+    if (this.#equals.size > 0 && this.#equals.get(one) === other) return true;
+    let count = 0;
     for (const name in one) {
-      const field = (other as Fields)[name];
-      if (field === undefined ? !(name in (other as Fields)) : !this.#isEqual((one as Fields)[name], field))
+      const field = other[name];
+      if (field === undefined ? !(name in other) || one[name] !== undefined : !this.#isEqual(one[name], field))
         return false;
-      if (field === undefined && (one as Fields)[name] !== undefined) return false;
-      unmatched--;
+      count++;
     }
-    return unmatched === 0;
+    if (count !== Object.keys(other).length) return false;
+    if (count >= MANY_PARTS) this.#equals.set(one, other);
+    return true;
   }
 
   #isShared(target: object): boolean {
@@ -139,7 +156,8 @@ function repeatedIn(values: unknown[]): Set<unknown> {
       return;
     }
     visited.add(value);
-    for (const part of value instanceof Map ? value.values() : Object.values(value)) visit(part);
+    if (Array.isArray(value) || value instanceof Map) value.forEach(visit);
+    else for (const name in value) visit((value as Fields)[name]);
   };
   visit(values);
   return repeated;

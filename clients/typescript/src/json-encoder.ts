@@ -5,6 +5,8 @@
 /** Built-in objects whose content is not in their enumerable fields. */
 const OPAQUE = /^(Map|Set|WeakMap|WeakSet|WeakRef|RegExp|Error|Promise|Symbol|(Shared)?ArrayBuffer|Blob|File)$/;
 const IDENTIFIER = /^[A-Za-z_$][\w$]*$/;
+/** An object with more fields is taken for a map, whose members are too small to be written one by one. */
+const SEPARATE_FIELDS_MAX = 32;
 
 type Holder = Record<string, unknown>;
 
@@ -17,12 +19,28 @@ interface Loss {
 /** `root` names the value in errors. A field that is `undefined` is left out, unless `needsAllFields`. */
 export function encodeJson(value: unknown, root: string, needsAllFields = false): string {
   // A replacer would cost several times as much as a separate walk. This call also refuses cycles, so the walk ends.
-  const encoded: string | undefined = JSON.stringify(value);
+  const encoded = stringify(value);
   if (encoded === undefined) throw new TypeError(`JSON has no form for a value of type ${typeof value}`);
   const loss = findLoss(value, needsAllFields);
   if (!loss) return encoded;
   const remedy = "convert it to an array, a plain object, a string, a finite number or null";
   throw new TypeError(`${root}${loss.path} is ${loss.what}, which JSON cannot hold; ${remedy}`);
+}
+
+/**
+ * As `JSON.stringify`. When V8 meets a `toJSON`, such as that of a `Date`, it starts again on a path that is several times
+ * slower. Writing a record field by field confines that to the field.
+ */
+export function stringify(value: unknown): string | undefined {
+  const isRecord = isContainer(value) && Object.getPrototypeOf(value) === Object.prototype;
+  const names = isRecord && !("toJSON" in value) ? Object.keys(value) : undefined;
+  if (!names || names.length > SEPARATE_FIELDS_MAX) return JSON.stringify(value);
+  const fields = names.map((name) => JSON.stringify({ [name]: (value as Holder)[name] }).slice(1, -1));
+  return `{${fields.filter((field) => field !== "").join()}}`;
+}
+
+export function isContainer(value: unknown): value is Holder {
+  return typeof value === "object" && value !== null;
 }
 
 /** The prototype of a plain object has none itself, in any realm. */

@@ -3,9 +3,7 @@
 // Invariant: every text that it takes or returns is one JSON value without white space around it.
 
 import { exactly, TOKEN } from "./numbers.ts";
-
-const [QUOTE, COMMA, COLON, BACKSLASH] = [0x22, 0x2c, 0x3a, 0x5c];
-const [OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = [0x5b, 0x5d, 0x7b, 0x7d];
+import { Parts, type Splitter } from "./parts.ts";
 
 export function isObject(json: string | undefined): boolean {
   return json?.[0] === "{";
@@ -17,27 +15,11 @@ export function isArray(json: string | undefined): boolean {
 
 /** The items of an array; of an object, its names and values in turn. */
 export function partsOf(json: string): string[] {
-  const parts: string[] = [];
-  const end = json.length - 1;
-  let start = 1;
-  let depth = 0;
-  for (let at = 1; at < end; at++) {
-    const code = json.charCodeAt(at);
-    if (code === QUOTE) at = endOfString(json, at);
-    else if (code === OPEN_ARRAY || code === OPEN_OBJECT) depth++;
-    else if (code === CLOSE_ARRAY || code === CLOSE_OBJECT) depth--;
-    else if (depth === 0 && (code === COMMA || code === COLON)) {
-      parts.push(json.slice(start, at).trim());
-      start = at + 1;
-    }
-  }
-  const last = json.slice(start, end).trim();
-  if (last) parts.push(last);
-  return parts;
+  return new Parts(json).slice();
 }
 
-export function fieldsOf(object: string): Map<string, string> {
-  const parts = partsOf(object);
+export function fieldsOf(object: string, splitter?: Splitter): Map<string, string> {
+  const parts = splitter?.split(object).slice() ?? partsOf(object);
   const fields = new Map<string, string>();
   for (let index = 0; index < parts.length; index += 2) {
     const name = parts[index] as string;
@@ -77,13 +59,4 @@ export function isContainedIn(part: string, whole: string | undefined): boolean 
 
 function normalToken(token: string): string {
   return token[0] === '"' ? JSON.stringify(JSON.parse(token)) : exactly(token);
-}
-
-function endOfString(json: string, start: number): number {
-  for (let end = json.indexOf('"', start + 1); end >= 0; end = json.indexOf('"', end + 1)) {
-    let backslashes = 0;
-    while (json.charCodeAt(end - 1 - backslashes) === BACKSLASH) backslashes++;
-    if (backslashes % 2 === 0) return end;
-  }
-  return json.length;
 }

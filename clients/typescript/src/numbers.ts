@@ -6,8 +6,9 @@ export const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const REMEDY = "use a codec of your own";
 const TOKEN_OR_STRUCTURE = new RegExp(`${TOKEN.source}|[{}[\\]:]`, "g");
 /** These two may also match inside a string. A double holds every number of up to 15 digits, within its range. */
-const LONG_INTEGER = /(?:^|[\s:,[-])\d{16}/;
 const LONG_NUMBER = /(?:^|[\s:,[-])\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/;
+/** It begins with the digits, which lets the engine skip through other text. */
+const LONG_INTEGER = /\d\d\d\d\d\d\d\d\d{8}(?<=(?:^|[\s:,[-])\d{16})/;
 
 /** Whether reading this JSON may round one of its numbers. */
 export function mayBeRounded(json: string): boolean {

@@ -4,14 +4,15 @@
 //
 // Invariant: items are paired by position only if nothing suggests that they were reordered.
 
-import { isEquivalent, normalForm } from "./json-text.ts";
+import { isContainer } from "./json-encoder.ts";
+import { fieldsOf, isEquivalent, isObject, normalForm } from "./json-text.ts";
 import { Pairs } from "./pairs.ts";
+import type { Parts } from "./parts.ts";
 
 /** Beyond this, one look at the whole list is cheaper than one at each touched item. */
 const SINGLE_CHECKS_MAX = 64;
 const TIME = /^\d{4}-\d\d-\d\d/;
 
-type Fields = Record<string, unknown>;
 /** A stored value, and what is shown in its place. */
 type Change = [stored: unknown, seen: unknown];
 
@@ -19,13 +20,39 @@ type Change = [stored: unknown, seen: unknown];
  * The stored items are the old ones. Those that are left are dropped, filled in or unclear. Only the partners of the
  * `touched` seen items need to be right: the others stay where they are stored.
  */
-export function findOrigins(stored: string[], seen: string[], touched: number[], idField: string | undefined): Pairs {
-  const isInPlace = (index: number) =>
-    isEquivalent(JSON.stringify(JSON.parse(stored[index] as string)), seen[index] as string);
-  const areInPlace = () => touched.length <= SINGLE_CHECKS_MAX && touched.every(isInPlace);
-  if (stored.length === seen.length && (areInPlace() || !seemsReordered(stored, seen))) {
+export function findOrigins(stored: Parts, seen: Parts, touched: number[], idField: string | undefined): Pairs {
+  const areInPlace = () =>
+    touched.length <= SINGLE_CHECKS_MAX && touched.every((index) => isInPlace(stored, seen, index));
+  const keepsOrder = () => stored === seen || areInPlace() || !seemsReordered(stored.slice(), seen.slice());
+  if (stored.length === seen.length && keepsOrder()) {
     return new Pairs(stored.length, seen.length, () => true);
   }
+  return pairByColumns(stored.slice(), seen.slice(), idField);
+}
+
+/** Whether an item is shown as it is stored, or agrees with that and shares a value with it that no other item shows. */
+function isInPlace(stored: Parts, seen: Parts, index: number): boolean {
+  const [original, item] = [JSON.stringify(JSON.parse(stored.get(index) as string)), seen.get(index) as string];
+  if (isEquivalent(original, item)) return true;
+  if (!isObject(original) || !isObject(item)) return false;
+  const [row, fields] = [rowOf(original), fieldsOf(original)];
+  if ([...rowOf(item)].some(([path, value]) => (row.get(path) ?? value) !== value)) return false;
+  return [...fieldsOf(item)].some(([name, value]) => {
+    if (fields.get(name) !== value || !row.has(`.${name}`)) return false;
+    return countOf(`${JSON.stringify(name)}:${value}`, seen.json) === 1;
+  });
+}
+
+/** How often a field occurs with its whole value, up to twice. */
+function countOf(field: string, json: string): number {
+  let count = 0;
+  for (let at = json.indexOf(field); at >= 0 && count < 2; at = json.indexOf(field, at + 1)) {
+    if (!/[\d.eE]/.test(json.charAt(at + field.length))) count++;
+  }
+  return count;
+}
+
+function pairByColumns(stored: string[], seen: string[], idField: string | undefined): Pairs {
   const pairs = new Pairs(stored.length, seen.length, () => false);
   const [storedRows, seenRows] = [stored.map(rowOf), seen.map(rowOf)];
   const kept = keptColumns(storedRows, seenRows);
@@ -127,8 +154,4 @@ export function meaningOf(value: unknown): unknown {
   if (typeof value !== "string") return value;
   const number = TIME.test(value) ? Date.parse(value) : value ? Number(value) : Number.NaN;
   return Number.isFinite(number) ? number : value.trim().toLowerCase();
-}
-
-function isContainer(value: unknown): value is Fields {
-  return typeof value === "object" && value !== null;
 }

@@ -28,6 +28,17 @@ export class Pairs {
     for (let index = start; index < newEnd; index++) this.newLeft.push(index);
   }
 
+  /** Whether the paired items are in another order than they were. */
+  isReordered(): boolean {
+    let last = -1;
+    for (let index = 0; index < this.partners.length; index++) {
+      const partner = this.partners[index] as number;
+      if (partner >= 0 && partner < last) return true;
+      last = Math.max(last, partner);
+    }
+    return false;
+  }
+
   /** Pairs those left that have the same key, in order. `accepts` may turn down the items of a key. */
   byKey(
     oldKey: (index: number) => unknown,

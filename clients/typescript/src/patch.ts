@@ -21,6 +21,7 @@ import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.t
 import { restoreSpellings } from "./numbers.ts";
 import { findOrigins, meaningOf } from "./origins.ts";
 import { marksOf, Pairs } from "./pairs.ts";
+import type { Parts, Splitter } from "./parts.ts";
 import { type Doubts, nameOf, type Path } from "./read-back.ts";
 
 /** A part of a document. It may be missing on either side. */
@@ -32,6 +33,7 @@ export interface Shown {
 export interface Place {
   path: Path;
   doubts: Doubts;
+  splitter: Splitter;
   layout: Layout;
   /** The same part in the document's other siblings, whose value the application may have chosen. */
   rivals: Shown[];
@@ -64,9 +66,9 @@ export function patch({ stored, seen }: Shown, edited: string, place: Place): st
 }
 
 function patchFields(stored: string | undefined, seen: string, edited: string, place: Place): string | undefined {
-  const fieldsIn = (json: string | undefined) => fieldsOf(json && isObject(json) ? json : "{}");
-  const [fields, editedFields] = [fieldsIn(stored), fieldsOf(edited)];
-  const seenFields = seen === stored ? new Map(fields) : fieldsOf(seen);
+  const fieldsIn = (json: string | undefined) => fieldsOf(json && isObject(json) ? json : "{}", place.splitter);
+  const [fields, editedFields] = [fieldsIn(stored), fieldsIn(edited)];
+  const seenFields = seen === stored ? new Map(fields) : fieldsIn(seen);
   const rivalFields = place.rivals.map((rival) => [fieldsIn(rival.stored), fieldsIn(rival.seen)] as const);
   let isChanged = false;
   const storedNameOf = storedNames(fields, seenFields, place);
@@ -114,21 +116,29 @@ function storedNames(stored: Map<string, string>, seen: Map<string, string>, pla
 
 /** The items of one array in all three forms. */
 interface Items {
-  stored: string[];
-  seen: string[];
-  edited: string[];
+  stored: Parts;
+  seen: Parts;
+  edited: Parts;
   /** Of `stored` and `seen`. */
   origins: Pairs;
 }
 
 function patchItems(storedArray: string, seenArray: string, editedArray: string, place: Place): string {
-  const [stored, edited] = [partsOf(storedArray), partsOf(editedArray)];
-  const seen = seenArray === storedArray ? stored : partsOf(seenArray);
+  const [stored, edited] = [place.splitter.split(storedArray), place.splitter.split(editedArray)];
+  const seen = seenArray === storedArray ? stored : place.splitter.split(seenArray);
   if (edited.length === 0 && seen.length === stored.length) return "[]";
-  const edits = new Pairs(seen.length, edited.length, (one, other) => seen[one] === edited[other]);
-  const items = { stored, seen, edited, origins: findOrigins(stored, seen, edits.oldLeft, idFieldOf(place.layout)) };
+  const isSame = seen.comparedWith(edited);
+  const edits = new Pairs(seen.length, edited.length, isSame);
+  const [first = 0, last = -1] = [edits.newLeft[0], edits.newLeft.at(-1)];
+  // If no item has shifted, those between two changes are as untouched as those at the ends.
+  const touched =
+    seen.length === edited.length ? edits.oldLeft.filter((index) => !isSame(index, index)) : edits.oldLeft;
+  const items = { stored, seen, edited, origins: findOrigins(stored, seen, touched, idFieldOf(place.layout)) };
   pairEdits(edits, items, place);
-  const isMoved = edits.partners.filter((index) => index >= 0).some((index, at, all) => index < (all[at - 1] ?? 0));
+  const isMoved = edits.isReordered();
+  // After a move, the items are stored in the order in which they are shown. At the equal ends, they may be so already.
+  const isResorted = isMoved && items.origins.isReordered();
+  const mayMove = (index: number) => isResorted || (isMoved && index >= first && index <= last);
   const isUnclear = (index: number) => items.origins.partners[index] === -1 && items.origins.oldLeft.length > 0;
   if (edits.oldLeft.some(isUnclear) || (isMoved && items.origins.newLeft.some(isUnclear))) throw unclearEdit(place);
 
@@ -137,41 +147,39 @@ function patchItems(storedArray: string, seenArray: string, editedArray: string,
   if (removed.length > 0 && items.origins.oldLeft.length > 0) place.doubts.changes.push([...place.path, "length"]);
   const added = newItems(items, edits.newLeft, removed, place);
   let isChanged = isMoved || edits.oldLeft.length > 0 || edits.newLeft.length > 0;
-  // What takes the place of each stored item, with the new items before it. Those that the codec dropped stay.
-  const slots: (string | undefined)[] = [...stored];
-  for (const index of removed) slots[index] = undefined;
+  // What takes the place of each affected item, with the new items before it. Those that the codec dropped stay.
+  const slots = new Map(removed.map((index) => [index, ""]));
   const survivors: number[] = [];
   let waiting = "";
   for (let index = 0; index < edited.length; index++) {
-    const item = edited[index] as string;
     const partner = edits.partners[index] as number;
     const origin = items.origins.partners[partner] ?? -1;
+    if (origin >= 0 && !waiting && !mayMove(index) && isSame(partner, index)) continue;
+    const [item, shown] = [edited.get(index) as string, { stored: stored.get(origin), seen: seen.get(partner) }];
     if (origin >= 0) {
-      let patched = stored[origin];
-      if (item !== seen[partner]) {
+      let patched = shown.stored;
+      if (item !== shown.seen) {
         const [path, identities] = [[...place.path, index], identitiesAt(place, partner, index)];
-        const inner = { ...place, path, identities, layout: layoutOfItems(place.layout), rivals: [] };
-        patched = patch({ stored: patched, seen: seen[partner] }, item, inner);
-        isChanged ||= patched !== stored[origin];
+        patched = patch(shown, item, { ...place, path, identities, layout: layoutOfItems(place.layout), rivals: [] });
+        isChanged ||= patched !== shown.stored;
       }
-      slots[origin] = waiting + patched;
+      slots.set(origin, waiting + patched);
       survivors.push(origin);
       waiting = "";
     } else if (partner >= 0 && isUnclear(partner)) {
-      if (!isEquivalent(seen[partner] as string, item)) throw unclearEdit(place);
+      if (!isEquivalent(shown.seen as string, item)) throw unclearEdit(place);
     } else {
       // An item that the codec filled in is stored once its array changes, because the codec may not add it again.
       waiting += `${added.get(index) ?? place.keepDigits(item)},`;
-      isChanged ||= partner >= 0 && !isEquivalent(seen[partner] as string, item);
+      isChanged ||= partner >= 0 && !isEquivalent(shown.seen as string, item);
     }
   }
   if (!isChanged) return storedArray;
   if (isMoved) {
-    const inOrder = survivors.map((origin) => slots[origin]);
-    for (const [rank, slot] of Int32Array.from(survivors).sort().entries()) slots[slot] = inOrder[rank];
+    const inOrder = survivors.map((origin) => slots.get(origin) as string);
+    for (const [rank, slot] of Int32Array.from(survivors).sort().entries()) slots.set(slot, inOrder[rank] as string);
   }
-  if (waiting) slots.push(waiting.slice(0, -1));
-  return `[${slots.filter((slot) => slot !== undefined).join()}]`;
+  return stored.replaced(slots.set(stored.length, waiting.slice(0, -1)));
 }
 
 /** The seen items are the old ones. Those that are left were removed or added. */
@@ -179,8 +187,8 @@ function pairEdits(edits: Pairs, items: Items, place: Place): void {
   const { seen, edited } = items;
   const pairBy = (keyOf: (item: string) => unknown, accepts?: (ones: number[], others: number[]) => boolean) =>
     edits.byKey(
-      (index) => keyOf(seen[index] as string),
-      (index) => keyOf(edited[index] as string),
+      (index) => keyOf(seen.get(index) as string),
+      (index) => keyOf(edited.get(index) as string),
       accepts,
     );
   pairBy(String);
@@ -190,7 +198,7 @@ function pairEdits(edits: Pairs, items: Items, place: Place): void {
     const id = idField !== undefined && item && isObject(item) ? fieldsOf(item).get(idField) : undefined;
     return id && normalForm(id);
   };
-  if (idField !== undefined && edits.oldLeft.every((index) => idOf(seen[index]))) {
+  if (idField !== undefined && edits.oldLeft.every((index) => idOf(seen.get(index)))) {
     pairBy(idOf, (ones, others) => {
       // Rounding can make two ids the same.
       if (ones.length > 1 || others.length > 1) checkUnaltered(items, ones, place);
@@ -205,8 +213,8 @@ function pairWithoutIds(edits: Pairs, items: Items, place: Place): void {
   const { stored, seen, edited, origins } = items;
   const hasParts = (item: string | undefined) => isObject(item) || isArray(item);
   const hidesParts = (index: number) => {
-    const original = stored[origins.partners[index] ?? -1];
-    return original !== undefined && !isContainedIn(original, place.keepDigits(seen[index] as string));
+    const original = stored.get(origins.partners[index] ?? -1);
+    return original !== undefined && !isContainedIn(original, place.keepDigits(seen.get(index) as string));
   };
   const isAligned = () =>
     edits.oldLeft.length === edits.newLeft.length && edits.oldLeft.every((index, at) => index === edits.newLeft[at]);
@@ -216,24 +224,24 @@ function pairWithoutIds(edits: Pairs, items: Items, place: Place): void {
   if (edits.newLeft.length > 0 && (edits.oldLeft.length <= edits.newLeft.length || !edits.oldLeft.some(hidesParts))) {
     if (hasObjects) {
       edits.byKey(
-        (index) => (hasParts(seen[index]) ? oldObjects[index] : undefined),
+        (index) => (hasParts(seen.get(index)) ? oldObjects[index] : undefined),
         (index) => newObjects[index],
       );
     }
     const isSingleChange = !hasObjects && edits.oldLeft.length === 1 && isAligned();
-    if (!isSingleChange && edits.newLeft.length > 0 && edits.oldLeft.some((index) => isObject(seen[index]))) {
+    if (!isSingleChange && edits.newLeft.length > 0 && edits.oldLeft.some((index) => isObject(seen.get(index)))) {
       const marksIn = (item: string) =>
         isObject(item) ? marksOf(Array.from(fieldsOf(item), ([name, value]) => [name, normalForm(value)])) : [];
-      edits.byMarks(seen.map(marksIn), edited.map(marksIn));
+      edits.byMarks(seen.slice().map(marksIn), edited.slice().map(marksIn));
     }
   }
   if (isAligned()) {
     // Another object in an item's place may be a changed copy of it, or a new item.
-    const isReplaced = (index: number) => hasObjects && isObject(seen[index]) && isObject(edited[index]);
+    const isReplaced = (index: number) => hasObjects && isObject(seen.get(index)) && isObject(edited.get(index));
     if (edits.oldLeft.some((index) => isReplaced(index) && hidesParts(index))) throw unclearEdit(place);
     edits.byKey(Number, (index) => (isReplaced(index) ? undefined : index));
-  } else if (edits.newLeft.some((index) => hasParts(edited[index]))) {
-    const candidates = edits.oldLeft.filter((index) => hasParts(seen[index]));
+  } else if (edits.newLeft.some((index) => hasParts(edited.get(index)))) {
+    const candidates = edits.oldLeft.filter((index) => hasParts(seen.get(index)));
     checkUnaltered(items, candidates, place);
   }
 }
@@ -246,7 +254,7 @@ function identitiesAt(place: Place, seenStep: string | number, editedStep: strin
 /** These seen items may have become any of several edited ones. That is harmless if they hide nothing. */
 function checkUnaltered({ stored, seen, origins }: Items, indexes: number[], place: Place): void {
   for (const index of indexes) {
-    const [original, item] = [stored[origins.partners[index] ?? -1], seen[index] as string];
+    const [original, item] = [stored.get(origins.partners[index] ?? -1), seen.get(index) as string];
     if (original === undefined || isEquivalent(original, item)) continue;
     if (!isEquivalent(original, place.keepDigits(item))) throw unclearEdit(place);
   }
@@ -255,12 +263,12 @@ function checkUnaltered({ stored, seen, origins }: Items, indexes: number[], pla
 /** If two stored items look the same to the application, the removal of one does not say which. */
 function checkRemovals({ stored, seen, origins }: Items, removed: number[], place: Place): void {
   if (removed.length === 0 || seen === stored) return;
-  const originalOf = (index: number) => stored[origins.partners[index] ?? -1] ?? "null";
+  const originalOf = (index: number) => stored.get(origins.partners[index] ?? -1) ?? "null";
   const gone = new Map<string | undefined, Set<string>>();
   for (const index of removed)
-    gone.set(seen[index], (gone.get(seen[index]) ?? new Set<string>()).add(originalOf(index)));
+    gone.set(seen.get(index), (gone.get(seen.get(index)) ?? new Set<string>()).add(originalOf(index)));
   const isRemoved = new Set(removed);
-  for (const [index, item] of seen.entries()) {
+  for (const [index, item] of seen.slice().entries()) {
     if (isRemoved.has(index)) continue;
     const twins = gone.get(item);
     for (const twin of twins ?? []) if (!isEquivalent(twin, originalOf(index))) throw unclearEdit(place);
@@ -271,7 +279,7 @@ function checkRemovals({ stored, seen, origins }: Items, removed: number[], plac
 
 /** By index. A new item may be a removed one that was changed, so it takes spellings such as `1.0` from those. */
 function newItems({ stored, edited }: Items, added: number[], removed: number[], place: Place): Map<number, string> {
-  const arrayOf = (items: string[], indexes: number[]) => `[${indexes.map((index) => items[index]).join()}]`;
+  const arrayOf = (items: Parts, indexes: number[]) => `[${indexes.map((index) => items.get(index)).join()}]`;
   const written = partsOf(restoreSpellings(place.keepDigits(arrayOf(edited, added)), [arrayOf(stored, removed)]));
   return new Map(added.map((index, rank) => [index, written[rank] as string]));
 }

@@ -9,6 +9,7 @@ import { RefusedError } from "./errors.ts";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import type { Layout } from "./layout.ts";
 import { Digits, hasLongInteger } from "./numbers.ts";
+import { Splitter } from "./parts.ts";
 import { patch, type Place } from "./patch.ts";
 import { type Doubts, readBack } from "./read-back.ts";
 import { type Context, contextOf } from "./values.ts";
@@ -58,13 +59,17 @@ export class Base {
   }
 
   save<T>(edited: string, codec: Codec<T>, layout: Layout, identities: Place["identities"] = []): Save {
-    const save = this.#change(edited, codec, layout, identities);
+    const splitter = new Splitter();
+    const save = this.#change(edited, codec, { layout, identities, splitter });
     if (!mayFillIn(codec) || !(isJsonCodec(codec) || isJson(save.to))) return save;
     const start = (this.documents[0] ?? save.from).trim();
-    return { ...save, defaults: findDefaults(start, save.to.trim(), layout, (json) => roundTrip(json, codec)) };
+    return {
+      ...save,
+      defaults: findDefaults(start, save.to.trim(), layout, splitter, (json) => roundTrip(json, codec)),
+    };
   }
 
-  #change<T>(edited: string, codec: Codec<T>, layout: Layout, identities: Place["identities"]): Save {
+  #change<T>(edited: string, codec: Codec<T>, root: Pick<Place, "layout" | "identities" | "splitter">): Save {
     const { context, documents } = this;
     const digits = isJsonCodec(codec) ? new Digits(documents) : undefined;
     const keepDigits = (json: string) => digits?.restore(json) ?? json;
@@ -86,7 +91,7 @@ export class Base {
     const rivals = others.map((other) => ({ stored: other.trim(), seen: roundTrip(other, codec).trim() }));
     const shown = { stored: stored.trim(), seen: seen.trim() };
     const write = (doubts: Doubts) =>
-      patch(shown, edited.trim(), { path: [], layout, rivals, keepDigits, doubts, identities }) ?? stored;
+      patch(shown, edited.trim(), { ...root, path: [], rivals, keepDigits, doubts }) ?? stored;
     return { ...save, from, to: readBack(write, edited, (document) => roundTrip(document, codec)) };
   }
 }

@@ -6,6 +6,7 @@ import { z } from "zod";
 import { type Codec, decodeText, encodeText, json } from "../src/codec.ts";
 import type { Layout } from "../src/layout.ts";
 import { Base } from "../src/save.ts";
+import { firstSeed, generatorOf } from "./random.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: the documents have any shape
 type Any = any;
@@ -33,13 +34,9 @@ const LOSSES: Record<string, (value: Any) => Any> = {
 };
 
 test("one edit changes one stored path, whatever the codec loses", () => {
-  const first = Number(process.env.REJOIN_SEED ?? Date.now() % 1e9);
+  const first = firstSeed();
   for (let seed = first; seed < first + 2000; seed++) {
-    let state = (Math.imul(seed, 0x9e3779b1) >>> 0) % 2147483646 || 1;
-    const below = (limit: number) => {
-      state = (state * 48271) % 2147483647;
-      return state % limit;
-    };
+    const below = generatorOf(seed);
     let count = 0;
     const unique = () => below(90) * 1000 + count++;
     const time = () => new Date(1e12 + unique() * 1000).toISOString().replace(".000Z", below(2) ? "Z" : ".0+00:00");
@@ -113,6 +110,16 @@ test("items that are moved, or rebuilt with their fields in another order, keep 
     saved(spelled, ({ l }) => l.splice(0, 1, { b: "A\\", a: 1 })),
     spelled,
   );
+});
+
+test("an item that agrees with the stored one in its place is not taken for it, unless no other could be", () => {
+  const reversed = listOf((items) => items.map(({ n, k }) => ({ n, k })).reverse());
+  const mark = ({ l }: Any) => Object.assign(l[0], { m: 1 });
+  const to = saved('{"l":[{"n":"a","x":1},{"n":"a","k":1,"x":2}]}', mark, reversed);
+  assert.equal(to, '{"l":[{"n":"a","x":1},{"n":"a","k":1,"x":2,"m":1}]}');
+  const ranked = listOf((items) => items.toReversed().map(({ n }, rank) => ({ n, rank: rank + 1 })));
+  const renumbered = saved('{"l":[{"n":"a","rank":1},{"n":"b","rank":2}]}', mark, ranked);
+  assert.equal(renumbered, '{"l":[{"n":"a","rank":1},{"n":"b","rank":2,"m":1}]}');
 });
 
 test("an unclear pairing is refused, unless the layout or the codec makes it needless", () => {
