@@ -318,9 +318,15 @@ impl Properties {
                 || self.validator_level == ValidatorLevel::Stored)
     }
 
-    /// Whether a write is refused unless it leaves just the value that was judged.
+    /// Whether a write is refused unless the validator has accepted what it leaves.
     pub fn guards_outcomes(&self) -> bool {
         self.sees_outcomes() && self.validator_mode == ValidatorMode::Enforce
+    }
+
+    /// Whether a write may leave siblings. The clients of a validator that has declared `writes` need never have sent a context, so
+    /// refusing that could stop all their writes.
+    pub fn allows_siblings(&self) -> bool {
+        self.validator_level == ValidatorLevel::Writes
     }
 
     /// Whether nothing may be stored that the validator has not judged.

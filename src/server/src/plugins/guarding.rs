@@ -5,7 +5,7 @@
 use super::binding::BindingChecks;
 use super::shipped::ShippedPlugin;
 use rejoin_core::bucket::zones::QuorumScope;
-use rejoin_core::bucket::{Properties, ValidatorLevel, ValidatorMode};
+use rejoin_core::bucket::{Policy, Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::BucketName;
 use rejoin_sandbox::guest::Admitted;
@@ -20,7 +20,11 @@ impl BindingChecks<'_> {
         }) else {
             return Vec::new();
         };
-        let mut gaps = self.setting_gaps(bucket, &catalog.restricted(properties));
+        let effective = Properties {
+            validator_level: catalog.validator_level(properties),
+            ..catalog.restricted(properties)
+        };
+        let mut gaps = self.setting_gaps(bucket, &effective);
         gaps.extend(self.plugin_gap(bucket, properties));
         if !has_caller_ids(&catalog, properties) {
             let remedy = if properties.is_exact() {
@@ -59,7 +63,16 @@ impl BindingChecks<'_> {
         if properties.ancestors > 0 {
             gaps.push("cannot see that each accepted put pushes out an ancestor; use a bucket with `--edits` instead of `--ancestors`".to_owned());
         }
-        if properties.is_typed() || properties.policy.resolver().is_none() {
+        if properties.is_typed() {
+            return gaps;
+        }
+        let may_leave_siblings =
+            !properties.merges_edits() && properties.policy != Policy::LastWriteWins;
+        if properties.allows_siblings() && may_leave_siblings {
+            gaps.push("lets a put leave siblings, because it has the former level `writes`; have your clients put with the context of a get, and activate a version that declares the level `stored`".to_owned());
+            return gaps;
+        }
+        if properties.policy.resolver().is_none() {
             return gaps;
         }
         if let Some(reason) = properties.paused() {

@@ -115,7 +115,8 @@ impl PutCoordinator {
 
     /// Fails if the validator's verdict does not hold for this copy of the key, which may have changed while it ran.
     pub fn check_judged(&self, local: &Object, write: &PendingWrite) -> Result<(), PutError> {
-        if self.driver.bucket().guards_outcomes() && !write.version.is_tombstone() {
+        let bucket = self.driver.bucket();
+        if bucket.guards_outcomes() && !bucket.allows_siblings() && !write.version.is_tombstone() {
             decide::verdicts::check_unchanged(local, &write.context)?;
         }
         Ok(())

@@ -9,7 +9,7 @@ use rejoin_core::coordinator::request::{PutError, PutRequest, Rejection, Ttl};
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{ClientId, Digest};
 use rejoin_core::previous_release::PreviousRelease;
-use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::review::WriteAction;
 use rejoin_core::reconcile::update::StateView;
@@ -34,6 +34,27 @@ fn guest(question: &Question) -> Answer {
     }
 }
 
+/// A resolver that strings the values together, and a validator that allows two bytes.
+fn two_digits(question: &Question) -> Answer {
+    match &question.ask {
+        Ask::Resolve(siblings) => {
+            let bytes = siblings.iter().filter_map(Version::bytes).flatten();
+            Answer::Resolved {
+                resolution: Resolution::Merged(bytes.copied().collect()),
+                fuel: 1,
+            }
+        }
+        Ask::Review(write) if write.next.bytes().is_some_and(|next| next.len() > 2) => {
+            let judgement = Judgement::Refused {
+                code: "long".to_owned(),
+                message: String::new(),
+            };
+            Answer::Judged { judgement, fuel: 1 }
+        }
+        _ => guest(question),
+    }
+}
+
 fn guarded(declared: ValidatorLevel) -> Cluster {
     let mut cluster = cluster(&["a", "b", "c"]);
     cluster.guest = Some(guest);
@@ -47,7 +68,16 @@ fn guarded(declared: ValidatorLevel) -> Cluster {
 }
 
 fn put(cluster: &mut Cluster, name: &str, ttl: Ttl) -> Result<(), PutError> {
-    let value = Version::value("1", 0);
+    put_value(cluster, name, "1", ttl)
+}
+
+fn put_value(
+    cluster: &mut Cluster,
+    name: &str,
+    value: &'static str,
+    ttl: Ttl,
+) -> Result<(), PutError> {
+    let value = Version::value(value, 0);
     let mut request = PutRequest::new(key("notes", name), Context::default(), value);
     request.ttl = ttl;
     request.terms.caller = Some("anna".into());
@@ -85,7 +115,27 @@ fn validator_of_writes_moves_to_stored_when_the_last_node_has_upgraded() {
     let expiring = put(&mut cluster, "late", Ttl::Of(1_000));
     assert!(matches!(expiring, Err(PutError::Refused { .. })));
     assert_eq!(put(&mut cluster, "late", Ttl::Bucket), Ok(()));
-    let sibling = put(&mut cluster, "late", Ttl::Bucket);
+    // Its clients may never have sent a context.
+    assert_eq!(put(&mut cluster, "late", Ttl::Bucket), Ok(()));
+}
+
+#[test]
+fn validator_of_writes_judges_the_merge_that_a_get_will_show() {
+    let mut cluster = guarded(ValidatorLevel::Writes);
+    cluster.guest = Some(two_digits);
+    cluster.edit("notes", |bucket| {
+        bucket.policy = Policy::Resolver(Binding::new(Digest([2; 32])));
+    });
+    let mut put = |value| put_value(&mut cluster, "k", value, Ttl::Bucket);
+    assert_eq!([put("1"), put("2")], [Ok(()), Ok(())]);
+    assert!(matches!(put("3"), Err(PutError::Refused { .. })));
+}
+
+#[test]
+fn validator_that_declares_stored_refuses_siblings() {
+    let mut cluster = guarded(ValidatorLevel::Stored);
+    assert_eq!(put(&mut cluster, "k", Ttl::Bucket), Ok(()));
+    let sibling = put(&mut cluster, "k", Ttl::Bucket);
     assert_eq!(rejection(sibling), Some(Rejection::Conflict));
 }
 

@@ -25,6 +25,8 @@ pub struct Review {
     previous: Previous,
     /// In a typed bucket, the states whose view is the next value.
     states: Vec<Version>,
+    /// The live values that the write leaves beside its own.
+    staying: Vec<Version>,
     side_effects: SideEffects,
 }
 
@@ -101,6 +103,11 @@ impl Review {
         Some(review)
     }
 
+    /// The same write, if it does not replace these values.
+    pub fn beside(self, staying: Vec<Version>) -> Self {
+        Self { staying, ..self }
+    }
+
     fn of_caller(
         request: &PutRequest,
         next: &Version,
@@ -127,6 +134,7 @@ impl Review {
             },
             previous: Previous::Shown(Vec::new()),
             states: Vec::new(),
+            staying: Vec::new(),
             side_effects: SideEffects::default(),
         })
     }
@@ -134,6 +142,7 @@ impl Review {
     async fn run(mut self, guests: &PluginCalls) -> Result<(), PutError> {
         let bucket = &*guests.bucket;
         let mut previous = self.previous(guests).await?;
+        self.add_staying(guests).await?;
         let states = canonical(std::mem::take(&mut self.states));
         if let Some(view) = view_of(&states, guests).await? {
             self.write.next.content = Content::Value(view.value);
@@ -152,6 +161,24 @@ impl Review {
             && matches!(self.write.action, WriteAction::Put | WriteAction::Apply)
         {
             self.check_cost(fuel, guests).await?;
+        }
+        Ok(())
+    }
+
+    /// A get will merge a put with the values that it leaves, if the bucket can.
+    async fn add_staying(&mut self, guests: &PluginCalls) -> Result<(), PutError> {
+        let bucket = &*guests.bucket;
+        let mut values = std::mem::take(&mut self.staying);
+        if values.is_empty() || self.write.action == WriteAction::Delete {
+            return Ok(());
+        }
+        if bucket.is_typed() {
+            self.states.append(&mut values);
+            return Ok(());
+        }
+        values.push(self.write.next.clone());
+        if let Some(merged) = merge(canonical(values), running_resolver(bucket), guests).await? {
+            self.write.next.content = merged.content;
         }
         Ok(())
     }
@@ -176,11 +203,7 @@ impl Review {
                 self.write.next.written_at_ms,
             )));
         }
-        let resolver = bucket
-            .policy
-            .resolver()
-            .filter(|_| bucket.paused().is_none());
-        let merged = merge(live.clone(), resolver, guests).await?;
+        let merged = merge(live.clone(), running_resolver(bucket), guests).await?;
         let mut previous = merged.map_or(live, |merged| vec![merged]);
         if !bucket.sees_outcomes() {
             previous.dedup_by(|one, other| one.content == other.content);
@@ -271,6 +294,11 @@ impl Review {
         };
         guests.question(&self.validator, ask)
     }
+}
+
+fn running_resolver(bucket: &Properties) -> Option<&Binding> {
+    let resolver = bucket.policy.resolver();
+    resolver.filter(|_| bucket.paused().is_none())
 }
 
 /// The next value of a delete.

@@ -253,11 +253,27 @@ impl<'t> Put<'t> {
             ) {
                 (Ok(()), Some(value)) if stores_upgraded => return self.propose_upgraded(value),
                 (Ok(()), _) => return Ok(self.proposal(store, true)),
+                (Err(_), _) if self.bucket.allows_siblings() => {
+                    self.check_room(&store.version).await?;
+                    return Ok(self.propose_sibling(store));
+                }
                 (Err(error), _) => enforce(error, self.guests)?,
             }
         }
         self.check_room(&store.version).await?;
         Ok(self.proposal(store, false))
+    }
+
+    /// The validator is shown what a get will make of the values that stay, or else the new one.
+    fn propose_sibling(&self, store: PendingWrite) -> Proposal {
+        let mut staying = self.object.clone();
+        staying.discard(&self.object.replaced_by(&store.context));
+        let staying = canonical_siblings(&staying, self.wall_ms);
+        let review = self.review(self.judged_version(&store));
+        Proposal {
+            reviews: Vec::from_iter(review.map(|review| review.beside(staying))),
+            ..self.proposal(store, false)
+        }
     }
 
     /// The upgraded value is stored as a merge of one input, so the merge log keeps what the client sent (invariant 1).
@@ -294,15 +310,19 @@ impl<'t> Put<'t> {
                 // A slower clock would still show what has just expired.
                 store.context.join(&self.object.context());
             }
-            let mut next = store.version.clone();
-            next.written_at_ms = self.wall_ms;
-            if let (Some(value), None) = (&self.turn.checked_value.upgraded, &store.merge) {
-                next.content = Content::Value(value.clone());
-            }
-            reviews.extend(self.review(next));
+            reviews.extend(self.review(self.judged_version(&store)));
         }
         let store = Some(store);
         Proposal { store, reviews }
+    }
+
+    fn judged_version(&self, store: &PendingWrite) -> Version {
+        let mut next = store.version.clone();
+        next.written_at_ms = self.wall_ms;
+        if let (Some(value), None) = (&self.turn.checked_value.upgraded, &store.merge) {
+            next.content = Content::Value(value.clone());
+        }
+        next
     }
 
     fn review(&self, next: Version) -> Option<Review> {
