@@ -6,7 +6,7 @@
 //! Invariant: a status without `outcome: unknown` means that nothing was stored.
 
 use crate::reason::{Outcome, Reason, retry_hint};
-use rejoin_core::coordinator::request::{GetError, PutError, Rejection, UnknownCause};
+use rejoin_core::coordinator::request::{GetError, PutError, Rejection};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::transport::{REQUESTS_PER_CONNECTION_MAX, STATUS_MESSAGE_BYTES_MAX};
@@ -212,9 +212,12 @@ pub fn of_put(error: PutError) -> Status {
             Reason::Overloaded,
             Outcome::NotStored,
         ),
-        PutError::Unknown { cause, .. } | PutError::Unheard { cause, .. } => {
-            (of_cause(*cause), Reason::OutcomeUnknown, Outcome::Unknown)
-        }
+        // Stock retry policies repeat a call after UNAVAILABLE. This code is gRPC's own for a call that may have succeeded.
+        PutError::Unknown { .. } | PutError::Unheard { .. } => (
+            Code::DeadlineExceeded,
+            Reason::OutcomeUnknown,
+            Outcome::Unknown,
+        ),
     };
     new(code, reason, Some(outcome), error)
 }
@@ -264,13 +267,6 @@ fn of_rejection(kind: Rejection) -> (Code, Reason) {
 }
 
 /// DEADLINE_EXCEEDED only when a deadline passed: a shortage ends the same way however much time a client allows.
-fn of_cause(cause: UnknownCause) -> Code {
-    match cause {
-        UnknownCause::Deadline => Code::DeadlineExceeded,
-        UnknownCause::Shortage => Code::Unavailable,
-    }
-}
-
 pub fn of_upload(error: UploadError) -> Status {
     let code = match &error {
         UploadError::CompileBudget { .. } | UploadError::LibraryFull { .. } => {

@@ -6,7 +6,7 @@ use crate::proto::peer as proto;
 use proto::error::Kind;
 use proto::rejected::Kind as RejectedKind;
 use rejoin_core::coordinator::condition::ConditionFailure;
-use rejoin_core::coordinator::request::{PutError, Rejection, UnknownCause};
+use rejoin_core::coordinator::request::{PutError, Rejection};
 use rejoin_core::names::{BucketName, NameError};
 
 /// Why a put that was passed on was not acknowledged, as it travels.
@@ -44,19 +44,16 @@ pub fn encode(error: &PutError) -> proto::Error {
         PutError::Unknown {
             acknowledged,
             needed,
-            cause,
             reason,
         } => Kind::Unknown(proto::Unknown {
             acknowledged: *acknowledged as u64,
             needed: *needed as u64,
             reason: reason.clone(),
-            deadline_passed: *cause == UnknownCause::Deadline,
         }),
-        PutError::Unheard { cause, reason } => Kind::Unknown(proto::Unknown {
+        PutError::Unheard { reason } => Kind::Unknown(proto::Unknown {
             acknowledged: 0,
             needed: 0,
             reason: reason.clone(),
-            deadline_passed: *cause == UnknownCause::Deadline,
         }),
     };
     proto::Error {
@@ -89,16 +86,11 @@ pub fn decode(kind: Kind, is_disk_full: bool) -> Result<PutError, NameError> {
         },
         Kind::Unknown(unknown) => {
             let reason = unknown.reason;
-            let cause = match unknown.deadline_passed {
-                true => UnknownCause::Deadline,
-                false => UnknownCause::Shortage,
-            };
             match unknown.needed {
-                0 => PutError::Unheard { cause, reason },
+                0 => PutError::Unheard { reason },
                 needed => PutError::Unknown {
                     acknowledged: unknown.acknowledged as usize,
                     needed: needed as usize,
-                    cause,
                     reason,
                 },
             }

@@ -130,12 +130,11 @@ async fn a_known_shortage_is_refused_before_anything_is_stored_and_no_deadline_i
                 ..putting("notes", &probed, "value")
             };
             let status = node.try_put(probe).await.unwrap_err();
-            assert_eq!(
-                status.code(),
-                Code::Unavailable,
-                "no deadline passed: {status}"
-            );
-            error_info(&status).0 == "NOT_STORED"
+            assert!(!status.message().contains("deadline"), "{status}");
+            // A stock retry policy repeats what is unavailable.
+            let is_stored_nowhere = error_info(&status).0 == "NOT_STORED";
+            assert_eq!(status.code() == Code::Unavailable, is_stored_nowhere);
+            is_stored_nowhere
         })
         .await;
         let refused = node.try_put(all.clone()).await.unwrap_err();

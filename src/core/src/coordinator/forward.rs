@@ -5,7 +5,7 @@
 //!
 //! Invariant: a put is forwarded at most once per try, and one client put makes at most one dot.
 
-use super::request::{PutError, PutReply, PutRequest, Rejection, UnknownCause};
+use super::request::{PutError, PutReply, PutRequest, Rejection};
 use crate::names::{ClientId, Millis, NodeId};
 use std::collections::VecDeque;
 
@@ -206,7 +206,6 @@ impl Forward {
     /// The node that has the put counts as down, or is doubted and the put can be repeated.
     pub fn on_coordinator_down(&mut self) -> ForwardStep {
         ForwardStep::Fail(PutError::Unheard {
-            cause: UnknownCause::Shortage,
             reason: "the coordinator stopped answering".to_owned(),
         })
     }
@@ -226,7 +225,6 @@ impl Forward {
             return ForwardStep::Fail(PutError::too_late());
         }
         ForwardStep::Fail(PutError::Unheard {
-            cause: UnknownCause::Deadline,
             reason: "the coordinator did not answer before the deadline".to_owned(),
         })
     }

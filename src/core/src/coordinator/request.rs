@@ -461,15 +461,6 @@ impl GetError {
     }
 }
 
-/// What left the outcome of a write open. Retry policies treat the two differently.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UnknownCause {
-    /// The client's deadline passed.
-    Deadline,
-    /// It became certain before the deadline that too few replicas would acknowledge.
-    Shortage,
-}
-
 /// Why a write was turned down for good. Nothing was stored, and no other node is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
@@ -549,14 +540,13 @@ pub enum PutError {
     Unknown {
         acknowledged: usize,
         needed: usize,
-        cause: UnknownCause,
         reason: String,
     },
     /// It may be stored, now or later, and the coordinator that counts the acknowledgements did not reply.
     #[error(
         "the outcome is unknown: {reason}; the write may be stored: get the key before writing it again"
     )]
-    Unheard { cause: UnknownCause, reason: String },
+    Unheard { reason: String },
     /// No other attempt with the write's token is or will be stored either.
     #[error(transparent)]
     Final(Box<PutError>),

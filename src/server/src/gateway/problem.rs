@@ -165,17 +165,25 @@ pub fn wrong_method() -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rejoin_core::coordinator::request::{PutError, UnknownCause};
+    use rejoin_core::coordinator::request::PutError;
 
     #[test]
     fn shortage_invites_a_retry_only_if_nothing_was_stored() {
-        let status = |error| Problem::from(status::of_put(error)).status();
+        let status = |error| {
+            let status = status::of_put(error);
+            (status.code(), Problem::from(status).status())
+        };
         let unknown = PutError::Unheard {
-            cause: UnknownCause::Shortage,
             reason: "the coordinator is gone".to_owned(),
         };
-        assert_eq!(status(unknown), StatusCode::GATEWAY_TIMEOUT);
+        assert_eq!(
+            status(unknown),
+            (Code::DeadlineExceeded, StatusCode::GATEWAY_TIMEOUT)
+        );
         let not_stored = PutError::NotStored("too few replicas".to_owned());
-        assert_eq!(status(not_stored), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(
+            status(not_stored),
+            (Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE)
+        );
     }
 }

@@ -6,7 +6,7 @@
 //! Invariant: while new requests arrive, no entry is kept for longer than two request lifetimes.
 
 use rejoin_core::coordinator::replica_slot::Standing;
-use rejoin_core::coordinator::request::{PutError, UnknownCause};
+use rejoin_core::coordinator::request::PutError;
 use rejoin_core::limits::ASKED_LIFE_MS;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::names::RequestId;
@@ -121,7 +121,6 @@ pub fn broken(request_id: RequestId, kind: Asked) -> Message {
         Asked::Forward => Message::ForwardReply {
             request_id,
             outcome: Err(PutError::Unheard {
-                cause: UnknownCause::Shortage,
                 reason: "the connection to the coordinator broke".to_owned(),
             }),
         },

@@ -13,9 +13,7 @@ use arc_swap::ArcSwap;
 use rejoin_core::bucket::BucketTable;
 use rejoin_core::coordinator::feed::FeedRequest;
 use rejoin_core::coordinator::feed::query::FeedQuery;
-use rejoin_core::coordinator::request::{
-    GetError, GetRequest, PutError, PutRequest, ReadOptions, UnknownCause,
-};
+use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, ReadOptions};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::coordinator::scan::query::ScanQuery;
@@ -171,11 +169,9 @@ impl ShardRouter {
         match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(PutError::Unheard {
-                cause: UnknownCause::Shortage,
                 reason: STOPPING.to_owned(),
             }),
             Err(_) => Err(PutError::Unheard {
-                cause: UnknownCause::Deadline,
                 reason: "the node did not answer before the deadline".to_owned(),
             }),
         }

@@ -24,9 +24,7 @@ use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::feed::page::FeedPage;
-use rejoin_core::coordinator::request::{
-    GetError, GetReply, PutError, PutReply, PutRequest, UnknownCause,
-};
+use rejoin_core::coordinator::request::{GetError, GetReply, PutError, PutReply, PutRequest};
 use rejoin_core::coordinator::scan::ScannedPage;
 use rejoin_core::coordinator::unmerge::{UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
@@ -276,7 +274,6 @@ impl Service {
 
     fn deliver(&mut self, node: usize, request: Event) {
         let unheard = || PutError::Unheard {
-            cause: UnknownCause::Shortage,
             reason: "the node crashed".to_owned(),
         };
         let (client, after_crash) = match &request {

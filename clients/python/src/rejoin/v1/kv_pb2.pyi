@@ -7,8 +7,8 @@ Deadlines are gRPC's own (`grpc-timeout`); without one a request has 5 s, and 10
 
 Errors carry a `google.rpc.ErrorInfo` with domain `rejoin`; its metadata `outcome` says whether a write may be stored:
 `not-stored` or `unknown`. Its metadata `retry` says whether the request can succeed as it is: `elsewhere`, `later` or `no`.
-A retry policy has to look at both: DEADLINE_EXCEEDED is returned only when a deadline passed, and a shortage of replicas is
-UNAVAILABLE, whether it was seen before anything was stored or after.
+A shortage of replicas is UNAVAILABLE if nothing was stored. A write that began and may be stored ends with DEADLINE_EXCEEDED,
+even before its deadline, so that a retry policy for UNAVAILABLE does not repeat it.
 """
 
 from collections import abc as _abc

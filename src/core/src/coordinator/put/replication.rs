@@ -10,7 +10,7 @@ use crate::bucket::Ack;
 use crate::coordinator::quorum::{Needed, QuorumState, WaitRound};
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::replica_slot::ReplicaRequest;
-use crate::coordinator::request::{PutError, UnknownCause};
+use crate::coordinator::request::PutError;
 use crate::names::{Millis, NodeId};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::store::Coordinated;
@@ -152,7 +152,7 @@ impl Replication {
 
     /// The engine failed half-way: the local copy may have the write.
     pub fn on_maybe_stored(&self, reason: String) -> PutStep {
-        PutStep::Fail(self.unknown(UnknownCause::Shortage, reason))
+        PutStep::Fail(self.unknown(reason))
     }
 
     /// Delays the reply after W acknowledgements until all replicas have responded or the hold time ends. A sloppy put keeps half
@@ -304,7 +304,7 @@ impl Replication {
 
     /// The error of a client whose deadline passes now.
     pub(super) fn out_of_time(&self) -> PutError {
-        self.unknown(UnknownCause::Deadline, "the deadline passed".to_owned())
+        self.unknown("the deadline passed".to_owned())
     }
 
     /// The write, if it is stored and its client waits.
@@ -360,10 +360,7 @@ impl Replication {
         } else if self.is_held_with_quorum() {
             self.release()
         } else if self.lacks_zones() && !self.awaits_relay {
-            PutStep::Fail(self.unknown(
-                UnknownCause::Shortage,
-                "the others could not be reached".to_owned(),
-            ))
+            PutStep::Fail(self.unknown("the others could not be reached".to_owned()))
         } else {
             self.end_short()
         }
@@ -383,12 +380,12 @@ impl Replication {
 
     fn end_short(&self) -> PutStep {
         match self.open().and_then(|sent| sent.shortage) {
-            Some(reason) => PutStep::Fail(self.unknown(UnknownCause::Shortage, reason.to_owned())),
+            Some(reason) => PutStep::Fail(self.unknown(reason.to_owned())),
             None => PutStep::Wait,
         }
     }
 
-    fn unknown(&self, cause: UnknownCause, mut reason: String) -> PutError {
+    fn unknown(&self, mut reason: String) -> PutError {
         if self.is_held_with_quorum() {
             reason = format!(
                 "a put waits for all replicas while N, R or W of its bucket change, {reason}"
@@ -414,7 +411,6 @@ impl Replication {
         PutError::Unknown {
             acknowledged: acks.replicas,
             needed: w,
-            cause,
             reason,
         }
     }

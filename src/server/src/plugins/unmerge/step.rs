@@ -11,7 +11,7 @@ use crate::runtime::shard_router::{GRACE, ShardRouter};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use rejoin_core::bucket::activation::Blame;
-use rejoin_core::coordinator::request::{PutError, UnknownCause};
+use rejoin_core::coordinator::request::PutError;
 use rejoin_core::coordinator::unmerge::{Effort, UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::limits::DEADLINE_DEFAULT_MS;
 use rejoin_core::limits::versions::{UNMERGE_KEYS_MAX, UNMERGE_WINDOW};
@@ -119,8 +119,7 @@ impl ShardRouter {
             timeout_ms,
             reply,
         };
-        let unheard = |cause, reason: &str| PutError::Unheard {
-            cause,
+        let unheard = |reason: &str| PutError::Unheard {
             reason: reason.to_owned(),
         };
         if inbox.send(input).await.is_err() {
@@ -129,11 +128,8 @@ impl ShardRouter {
         let limit = Duration::from_millis(timeout_ms) + GRACE;
         match tokio::time::timeout(limit, outcome).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(unheard(UnknownCause::Shortage, "the node is going down")),
-            Err(_) => Err(unheard(
-                UnknownCause::Deadline,
-                "the node did not answer in time",
-            )),
+            Ok(Err(_)) => Err(unheard("the node is going down")),
+            Err(_) => Err(unheard("the node did not answer in time")),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::coordinator::put::step::{ClientWrite, PutStep};
 use crate::coordinator::put::tokens::ballot::BallotState;
 use crate::coordinator::put::tokens::offer::{OfferRefusal, RefusalCause};
 use crate::coordinator::put::tokens::progress::Holdup;
-use crate::coordinator::request::{PutError, UnknownCause};
+use crate::coordinator::request::PutError;
 use crate::limits::tokens::{OFFER_PROBE_MS, OFFER_TRIES_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::requests::put_plan::PutPlan;
@@ -88,7 +88,7 @@ impl Puts {
         match offer.ballot.state() {
             BallotState::Open => {}
             BallotState::Lost(cause) => self.on_lost(cx, id, cause),
-            BallotState::Unknown => self.give_up(cx, id, UnknownCause::Shortage),
+            BallotState::Unknown => self.give_up(cx, id),
         }
     }
 
@@ -96,14 +96,14 @@ impl Puts {
     pub(super) fn on_holdup_timer(&mut self, cx: &mut ShardContext, id: RequestId) -> bool {
         let now = cx.now.monotonic;
         let Some(put) = self.open.get_mut(&id) else {
-            self.give_up(cx, id, UnknownCause::Deadline);
+            self.give_up(cx, id);
             return true;
         };
         let Some(holdup) = put.tokens.holdup else {
             return false;
         };
         let error = match holdup {
-            Holdup::Offered(_) => undecided(UnknownCause::Deadline),
+            Holdup::Offered(_) => undecided(),
             Holdup::Parked(_) => PutError::too_late(),
         };
         let key = put.request().key.clone();
@@ -266,7 +266,7 @@ impl Puts {
     }
 
     /// Ends an offer that a decider may have stored. This node goes on backing it.
-    fn give_up(&mut self, cx: &mut ShardContext, id: RequestId, cause: UnknownCause) {
+    fn give_up(&mut self, cx: &mut ShardContext, id: RequestId) {
         let Some(offer) = self.offers.take(id) else {
             return;
         };
@@ -282,7 +282,7 @@ impl Puts {
                     close_alone(cx, id);
                 }
                 self.undermine(&offer.key);
-                self.step(cx, id, |_| PutStep::Fail(undecided(cause)));
+                self.step(cx, id, |_| PutStep::Fail(undecided()));
             }
         }
         self.unpark(cx, &offer.key, false);
@@ -316,9 +316,8 @@ fn close_alone(cx: &mut ShardContext, id: RequestId) {
     cx.store.disk_mut().release(&DiskWaiter::Put(id));
 }
 
-fn undecided(cause: UnknownCause) -> PutError {
+fn undecided() -> PutError {
     PutError::Unheard {
-        cause,
         reason: "no other primary has confirmed the write".to_owned(),
     }
 }

@@ -10,7 +10,7 @@ use crate::coordinator::put::step::{ClientWrite, PutStep};
 use crate::coordinator::put::tokens::ballot::Ballot;
 use crate::coordinator::put::tokens::offer::{Offer, TokenClaim};
 use crate::coordinator::put::tokens::progress::{Basis, Holdup};
-use crate::coordinator::request::{PutError, PutRequest, UnknownCause};
+use crate::coordinator::request::{PutError, PutRequest};
 use crate::coordinator::token::TokenUse;
 use crate::limits::tokens::{OFFER_PROBE_MS, ORDERED_TRIES_MAX};
 use crate::machine::context::ShardContext;
@@ -271,7 +271,6 @@ pub fn commit(
     put.tokens.is_token_stale = offer.ballot.is_token_stale;
     let Some(written) = store_accepted(cx, put.request(), offer.subject, recent) else {
         return PutStep::Fail(PutError::Unheard {
-            cause: UnknownCause::Shortage,
             reason: "another primary has stored the write, and this one cannot".to_owned(),
         });
     };
