@@ -79,6 +79,11 @@ export function mayFillIn<T>(codec: Codec<T>): boolean {
   return !plainReaders.has(codec.decode) && codec.decode !== text.decode && codec.decode !== bytes.decode;
 }
 
+/** Whether the codec may leave out a part of a document, such as an empty one. */
+export function mayLeaveOut<T>(codec: Codec<T>): boolean {
+  return mayFillIn(codec) || ![encodeValue, text.encode, bytes.encode].some((encode) => encode === codec.encode);
+}
+
 export function decodeText<T>(codec: Codec<T>, document: string): T {
   const read = jsonReaders.get(codec.decode);
   return read ? (read(document) as T) : codec.decode(text.encode(document));

@@ -5,17 +5,14 @@
 //
 // Invariant: the codec reads at most `TRIAL_LENGTH_MAX` for one save.
 
-import { fieldsOf, isArray, isObject, objectOf } from "./json-text.ts";
+import { fieldsOf, isArray, isObject, narrowed, objectOf } from "./json-text.ts";
 import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
+import { isMap, shortened } from "./outline.ts";
 import { Pairs } from "./pairs.ts";
 import { equalEndsOf, type Splitter } from "./parts.ts";
-import { type Path, valueAt } from "./read-back.ts";
+import { type Path, tryShow, valueAt } from "./read-back.ts";
 
 const TRIAL_LENGTH_MAX = 128 * 1024;
-/** An outline shortens only longer parts. */
-const SHORT_LENGTH = 1024;
-/** An object with more fields is taken for a map, none of whose members is required. */
-const RECORD_FIELDS_MAX = 32;
 
 interface Place {
   /** In the outline. */
@@ -47,20 +44,13 @@ export function findDefaults(
   if (candidates.size === 0) return undefined;
   const outline = write();
   const trials = Math.floor(TRIAL_LENGTH_MAX / outline.length);
-  const read = (json: string): unknown => {
-    try {
-      return JSON.parse(show(json));
-    } catch {
-      return undefined;
-    }
-  };
-  const whole = trials > 1 ? read(outline) : undefined;
+  const whole = trials > 1 ? tryShow(show, outline) : undefined;
   if (whole === undefined) return undefined;
   const paths = new Set<string>();
   for (const [name, owners] of [...candidates].slice(0, trials - 1)) {
     const trial: unknown = JSON.parse(outline);
     for (const { path } of owners) Reflect.deleteProperty(Object(valueAt(trial, path)), name);
-    const shown = read(JSON.stringify(trial));
+    const shown = tryShow(show, JSON.stringify(trial));
     for (const owner of owners) noteEqual(whole, shown, fieldOf(owner, name), paths);
   }
   return paths.size > 0 ? `[${[...paths].join()}]` : undefined;
@@ -84,12 +74,15 @@ function outlineOf(from: string | undefined, to: string, layout: Layout, at: Pla
 }
 
 function outlineOfFields(from: string | undefined, to: string, layout: Layout, at: Place, search: Search) {
-  const old = from !== undefined && isObject(from) ? fieldsOf(from, search.splitter) : undefined;
-  const fields = fieldsOf(to, search.splitter);
+  const { splitter } = search;
+  const whole = { one: from !== undefined && isObject(from) ? from : "{}", other: to };
+  const dropsUnchanged = isMap(to, splitter);
+  const { one, other } = dropsUnchanged ? narrowed(splitter.split(whole.one), splitter.split(to)) : whole;
+  const [old, fields] = [fieldsOf(one, splitter), fieldsOf(other, splitter)];
   const parts: [string, () => string][] = [];
   for (const [name, value] of fields) {
-    const before = old?.get(name);
-    if (before === value && fields.size > RECORD_FIELDS_MAX) continue;
+    const before = old.get(name);
+    if (before === value && dropsUnchanged) continue;
     if (before === undefined || (isObject(value) && !isObject(before))) {
       const owners = search.candidates.get(name) ?? [];
       owners.push(at);
@@ -120,13 +113,4 @@ function outlineOfItems(from: string | undefined, to: string, layout: Layout, at
 
 function fieldOf({ path, steps }: Place, name: string): Place {
   return { path: [...path, name], steps: [...steps, JSON.stringify(name)] };
-}
-
-/** A value that the codec is likely to take in place of this one. An array keeps one item, in case it must not be empty. */
-function shortened(json: string, splitter: Splitter): string {
-  if (json.length <= SHORT_LENGTH) return json;
-  if (isArray(json)) return `[${shortened(splitter.split(json).get(0) ?? "", splitter)}]`;
-  if (!isObject(json)) return JSON.stringify(String(JSON.parse(json)).slice(0, SHORT_LENGTH));
-  if (splitter.split(json).length > 2 * RECORD_FIELDS_MAX) return "{}";
-  return objectOf(Array.from(fieldsOf(json, splitter), ([name, value]) => [name, shortened(value, splitter)]));
 }

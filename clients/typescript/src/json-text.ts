@@ -3,6 +3,7 @@
 // Invariant: every text that it takes or returns is one JSON value without white space around it.
 
 import { exactly, TOKEN } from "./numbers.ts";
+import { Pairs } from "./pairs.ts";
 import { Parts, type Splitter } from "./parts.ts";
 
 export function isObject(json: string | undefined): boolean {
@@ -26,6 +27,22 @@ export function fieldsOf(object: string, splitter?: Splitter): Map<string, strin
     fields.set(name.includes("\\") ? JSON.parse(name) : name.slice(1, -1), parts[index + 1] as string);
   }
   return fields;
+}
+
+/** Two versions of an object without the fields that both begin and end with. `widen` puts those around another object. */
+export function narrowed(one: Parts, other: Parts): { one: string; other: string; widen(object: string): string } {
+  const isSame = one.comparedWith(other);
+  const isSameField = (at: number, otherAt: number) =>
+    isSame(2 * at, 2 * otherAt) && isSame(2 * at + 1, 2 * otherAt + 1);
+  const { oldLeft, newLeft } = new Pairs(one.length / 2, other.length / 2, isSameField);
+  const start = 2 * (oldLeft[0] ?? newLeft[0] ?? 0);
+  const [end, otherEnd] = [start + 2 * oldLeft.length, start + 2 * newLeft.length];
+  const runsAround = (object: string) => [one.run(0, start), object.slice(1, -1), one.run(end, one.length)];
+  return {
+    one: `{${one.run(start, end)}}`,
+    other: `{${other.run(start, otherEnd)}}`,
+    widen: (object) => `{${runsAround(object).filter(Boolean).join()}}`,
+  };
 }
 
 export function objectOf(fields: Iterable<[string, string]>): string {

@@ -25,16 +25,16 @@ export class Parts {
   constructor(json: string, bounds: number[] = scan(json)) {
     this.json = json;
     this.#bounds = bounds;
-    this.length = bounds.length === 2 && this.#run(0, 1) === "" ? 0 : bounds.length - 1;
+    this.length = bounds.length === 2 && this.run(0, 1) === "" ? 0 : bounds.length - 1;
   }
 
   get(index: number): string | undefined {
-    return index >= 0 && index < this.length ? this.#run(index, index + 1) : undefined;
+    return index >= 0 && index < this.length ? this.run(index, index + 1) : undefined;
   }
 
   slice(start = 0, end: number = this.length): string[] {
     const parts: string[] = [];
-    for (let index = start; index < Math.min(end, this.length); index++) parts.push(this.#run(index, index + 1));
+    for (let index = start; index < Math.min(end, this.length); index++) parts.push(this.run(index, index + 1));
     return parts;
   }
 
@@ -57,10 +57,10 @@ export class Parts {
     const runs: string[] = [];
     let start = 0;
     for (const index of Int32Array.from(texts.keys()).sort()) {
-      runs.push(this.#run(start, index), texts.get(index) as string);
+      runs.push(this.run(start, index), texts.get(index) as string);
       start = index + 1;
     }
-    runs.push(this.#run(start, this.length));
+    runs.push(this.run(start, this.length));
     return `[${runs.filter((run) => run !== "").join()}]`;
   }
 
@@ -77,7 +77,8 @@ export class Parts {
     return { found, separators: shifted(this.#bounds.slice(first + 1, first + count), at - found) };
   }
 
-  #run(start: number, end: number): string {
+  /** The text of these parts, with the separators between them. */
+  run(start: number, end: number): string {
     return start < end ? this.json.slice((this.#bounds[start] as number) + 1, this.#bounds[end]).trim() : "";
   }
 }

@@ -13,13 +13,16 @@ import {
   isContainedIn,
   isEquivalent,
   isObject,
+  narrowed,
   normalForm,
   objectOf,
   partsOf,
 } from "./json-text.ts";
 import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
 import { restoreSpellings } from "./numbers.ts";
+import type { MayOmit } from "./omissions.ts";
 import { findOrigins, meaningOf } from "./origins.ts";
+import { isMap } from "./outline.ts";
 import { marksOf, Pairs } from "./pairs.ts";
 import type { Parts, Splitter } from "./parts.ts";
 import { type Doubts, nameOf, type Path } from "./read-back.ts";
@@ -34,6 +37,8 @@ export interface Place {
   path: Path;
   doubts: Doubts;
   splitter: Splitter;
+  /** Missing if the codec leaves nothing out. */
+  mayOmit: MayOmit | undefined;
   layout: Layout;
   /** The same part in the document's other siblings, whose value the application may have chosen. */
   rivals: Shown[];
@@ -48,12 +53,15 @@ export function patch({ stored, seen }: Shown, edited: string, place: Place): st
   if (seen === edited) return stored;
   const chosen = place.rivals.find((rival) => rival.seen !== undefined && isEquivalent(rival.seen, edited));
   if (chosen?.stored !== undefined && !(seen && isEquivalent(seen, edited))) return chosen.stored;
+  const emptied = edited === "null" ? patchOmitted({ stored, seen }, place) : undefined;
+  if (emptied) return emptied;
   // A codec may leave out a stored object or array that it finds empty.
   if (isObject(edited) && isObject(stored) && seen === undefined) return patchFields(stored, "{}", edited, place);
   if (isArray(edited) && stored && isArray(stored) && isArray(seen ?? "[]")) {
     return patchItems(stored, seen ?? "[]", edited, place);
   }
   if (isObject(edited) && seen && isObject(seen) && (isObject(stored) || (stored ?? "null") === "null")) {
+    if (stored === seen && isMap(seen, place.splitter)) return patchMap(seen, edited, place);
     if (isObject(stored)) return patchFields(stored, seen, edited, place);
     if (isEquivalent(seen, edited)) return stored;
     // The codec has filled the object in, and may or may not fill in the fields that are left out.
@@ -65,6 +73,20 @@ export function patch({ stored, seen }: Shown, edited: string, place: Place): st
   return place.keepDigits(edited);
 }
 
+/** The part without the members that were seen, if it seems to be gone only because it is empty now. */
+function patchOmitted({ stored, seen }: Shown, place: Place): string | undefined {
+  if (!seen || !(isObject(seen) || isArray(seen))) return undefined;
+  const empty = isObject(seen) ? "{}" : "[]";
+  if (!place.mayOmit?.(place.path, seen, empty) || !place.doubts.mayGuess(place.path)) return undefined;
+  return stored?.[0] === seen[0] ? patch({ stored, seen }, empty, { ...place, rivals: [] }) : empty;
+}
+
+/** For a large object that is seen as it is stored. Its untouched ends need not be taken apart. */
+function patchMap(stored: string, edited: string, place: Place): string {
+  const { one, other, widen } = narrowed(place.splitter.split(stored), place.splitter.split(edited));
+  return widen(patchFields(one, one, other, place) ?? one);
+}
+
 function patchFields(stored: string | undefined, seen: string, edited: string, place: Place): string | undefined {
   const fieldsIn = (json: string | undefined) => fieldsOf(json && isObject(json) ? json : "{}", place.splitter);
   const [fields, editedFields] = [fieldsIn(stored), fieldsIn(edited)];
@@ -72,22 +94,26 @@ function patchFields(stored: string | undefined, seen: string, edited: string, p
   const rivalFields = place.rivals.map((rival) => [fieldsIn(rival.stored), fieldsIn(rival.seen)] as const);
   let isChanged = false;
   const storedNameOf = storedNames(fields, seenFields, place);
-  for (const name of seenFields.keys()) {
+  const placeOf = (name: string): Place => ({
+    ...place,
+    path: [...place.path, name],
+    layout: layoutOfField(place.layout, name),
+    identities: identitiesAt(place, name, name),
+    rivals: rivalFields.map(([ones, others]) => ({ stored: ones.get(name), seen: others.get(name) })),
+  });
+  for (const [name, value] of seenFields) {
     if (editedFields.has(name)) continue;
-    if (fields.delete(storedNameOf(name))) isChanged = true;
+    const storedName = storedNameOf(name);
+    const emptied = patchOmitted({ stored: fields.get(storedName), seen: value }, placeOf(name));
+    if (emptied) fields.set(storedName, emptied);
+    if (emptied || fields.delete(storedName)) isChanged = true;
     else place.doubts.changes.push([...place.path, name]);
   }
   for (const [name, value] of editedFields) {
     if (seenFields.get(name) === value) continue;
     const storedName = storedNameOf(name);
     const shown = { stored: fields.get(storedName), seen: seenFields.get(name) };
-    const patched = patch(shown, value, {
-      ...place,
-      path: [...place.path, name],
-      layout: layoutOfField(place.layout, name),
-      identities: identitiesAt(place, name, name),
-      rivals: rivalFields.map(([ones, others]) => ({ stored: ones.get(name), seen: others.get(name) })),
-    });
+    const patched = patch(shown, value, placeOf(name));
     if (patched === undefined || patched === shown.stored) continue;
     fields.set(storedName, patched);
     isChanged = true;

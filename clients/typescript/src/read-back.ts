@@ -73,6 +73,11 @@ export function readBack(write: (doubts: Doubts) => string, edited: string, show
   }
 }
 
+/** The tree of a document as the codec shows it, or undefined if the codec refuses it. */
+export function tryShow(show: (json: string) => string, document: string): unknown {
+  return lazily(() => show(document))()?.value;
+}
+
 /** Undefined if the codec has refused the document. */
 type Parsed = { value: unknown } | undefined;
 

@@ -3,12 +3,13 @@
 // Invariant: a context is sent only with the documents that came with it, and those go as they are stored.
 
 import { randomRequestId } from "./apply.ts";
-import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.ts";
+import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, mayLeaveOut, snapshotOf } from "./codec.ts";
 import { findDefaults } from "./defaults.ts";
 import { RefusedError } from "./errors.ts";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import type { Layout } from "./layout.ts";
 import { Digits, hasLongInteger } from "./numbers.ts";
+import { omissionsIn } from "./omissions.ts";
 import { Splitter } from "./parts.ts";
 import { patch, type Place } from "./patch.ts";
 import { type Doubts, readBack } from "./read-back.ts";
@@ -63,10 +64,8 @@ export class Base {
     const save = this.#change(edited, codec, { layout, identities, splitter });
     if (!mayFillIn(codec) || !(isJsonCodec(codec) || isJson(save.to))) return save;
     const start = (this.documents[0] ?? save.from).trim();
-    return {
-      ...save,
-      defaults: findDefaults(start, save.to.trim(), layout, splitter, (json) => roundTrip(json, codec)),
-    };
+    const defaults = findDefaults(start, save.to.trim(), layout, splitter, (json) => roundTrip(json, codec));
+    return { ...save, defaults };
   }
 
   #change<T>(edited: string, codec: Codec<T>, root: Pick<Place, "layout" | "identities" | "splitter">): Save {
@@ -76,23 +75,26 @@ export class Base {
     this.#requestId ??= randomRequestId();
     const save = { context, requestId: this.#requestId, edited, isFromDefaults: false };
     const [stored, ...others] = documents;
+    const show = (document: string) => roundTrip(document, codec);
+    const mayOmit = mayLeaveOut(codec) ? omissionsIn(edited.trim(), root.splitter, show) : undefined;
+    const withChanges = (start: string, seen: string): string => {
+      if (seen === start && others.length === 0 && !mayOmit && !(digits && hasLongInteger(edited))) return edited;
+      // It is for the node to refuse what is not JSON.
+      if (!digits && ![...new Set([start, seen, edited])].every(isJson)) return edited;
+      const rivals = others.map((other) => ({ stored: other.trim(), seen: show(other).trim() }));
+      const shown = { stored: start.trim(), seen: seen.trim() };
+      const write = (doubts: Doubts) =>
+        patch(shown, edited.trim(), { ...root, path: [], rivals, keepDigits, doubts, mayOmit }) ?? start;
+      return readBack(write, edited, show);
+    };
     if (stored === undefined) {
       this.#defaults ??= this.seen ?? defaultsOf(codec);
       const defaults = this.#defaults;
-      const isFromDefaults = defaults !== undefined && defaults !== "{}";
-      return { ...save, isFromDefaults, from: isFromDefaults ? defaults : "null", to: keepDigits(edited) };
+      if (defaults === undefined || defaults === "{}") return { ...save, from: "null", to: keepDigits(edited) };
+      return { ...save, isFromDefaults: true, from: defaults, to: keepDigits(withChanges(defaults, defaults)) };
     }
     const from = others.length > 0 ? `[${documents.join()}]` : stored;
-    const seen = this.seen ?? roundTrip(stored, codec);
-    if (seen === stored && others.length === 0 && !(digits && hasLongInteger(edited)))
-      return { ...save, from, to: edited };
-    // It is for the node to refuse what is not JSON.
-    if (!digits && ![stored, seen, edited].every(isJson)) return { ...save, from, to: edited };
-    const rivals = others.map((other) => ({ stored: other.trim(), seen: roundTrip(other, codec).trim() }));
-    const shown = { stored: stored.trim(), seen: seen.trim() };
-    const write = (doubts: Doubts) =>
-      patch(shown, edited.trim(), { ...root, path: [], rivals, keepDigits, doubts }) ?? stored;
-    return { ...save, from, to: readBack(write, edited, (document) => roundTrip(document, codec)) };
+    return { ...save, from, to: withChanges(stored, this.seen ?? show(stored)) };
   }
 }
 

@@ -216,6 +216,74 @@ test("an edit that a one-way conversion would misread is refused, but not one th
   );
 });
 
+const omitted = <Type extends z.ZodType<object>>(type: Type, nothing?: null) =>
+  type.transform((part) => (Object.values(part).some((member) => member !== undefined) ? part : nothing)).nullish();
+const counts = z.record(z.string(), z.number());
+const sparse = z.object({
+  cart: omitted(counts),
+  tags: omitted(z.array(z.string())),
+  votes: omitted(counts, null),
+  rooms: omitted(z.record(z.string(), z.object({ cart: omitted(counts) }))),
+  outer: omitted(z.object({ cart: omitted(counts) })),
+  rows: z.array(z.object({ id: z.number(), cart: omitted(counts) })).optional(),
+  owner: z.object({ id: z.number() }).optional(),
+});
+
+test("emptying what the type omits when it is empty removes only its members", () => {
+  const cart = '{"cart":{"milk":1}}';
+  const cases: [string, (value: Any) => unknown, string][] = [
+    [cart, (value) => delete value.cart.milk, '{"cart":{}}'],
+    ['{"tags":["a"]}', (value) => value.tags.pop(), '{"tags":[]}'],
+    ['{"votes":{"a":1}}', (value) => delete value.votes.a, '{"votes":{}}'],
+    [`{"outer":${cart}}`, (value) => delete value.outer.cart.milk, '{"outer":{"cart":{}}}'],
+    [`{"rooms":{"a":${cart}}}`, (value) => delete value.rooms.a, '{"rooms":{}}'],
+    [
+      '{"rows":[{"id":1},{"id":2,"cart":{"milk":1}}]}',
+      (value) => delete value.rows[1].cart.milk,
+      '{"rows":[{"id":1},{"id":2,"cart":{}}]}',
+    ],
+    ['{"cart":{"milk":1},"owner":{"id":1}}', (value) => [delete value.cart.milk, delete value.owner], '{"cart":{}}'],
+  ];
+  const plain = json<Any>(sparse.parse);
+  const codec = { ...plain, encode: (value: Any) => plain.encode(sparse.parse(value)) };
+  for (const [stored, edit, wanted] of cases) assert.equal(saved(stored, edit, codec), wanted);
+  assert.equal(
+    saved(cart, (value) => delete value.cart),
+    "{}",
+  );
+  const filled = { ...codec, decode: json((value: Any) => ({ cart: { milk: 1 }, ...value })).decode };
+  for (const documents of [[], ["{}"]]) {
+    assert.equal(new Base("context", documents).save("{}", filled, "auto").to, '{"cart":{}}');
+  }
+});
+
+test("removing one entry of a large typed map reads back no more than an outline", () => {
+  const entries = Object.fromEntries(Array.from({ length: 500 }, (_, index) => [`k${index}`, { id: index }]));
+  const schema = z.object({ m: z.record(z.string(), z.object({ id: z.number() })) });
+  const codec = json((value: Any) => {
+    sizes.push(Object.keys(value.m).length);
+    return schema.parse(value);
+  });
+  const sizes: number[] = [];
+  const { k7: _, ...rest } = entries;
+  const [stored, edited] = [JSON.stringify({ m: entries }), JSON.stringify({ m: rest })];
+  assert.equal(new Base("context", [stored], stored).save(edited, codec, "auto").to, edited);
+  assert.deepEqual(new Set(sizes), new Set([1]));
+});
+
+test("entries of a large map are changed, added and removed at any place, and the others keep their text", () => {
+  const entries = Array.from({ length: 40 }, (_, index): [string, unknown] => [`k${index}`, { n: index }]);
+  const stored = `{"x":1.0,"m":${JSON.stringify(Object.fromEntries(entries))}}`;
+  for (const at of [0, 17, 39, 40]) {
+    for (const [count, ...added] of [[1], [0, "new"], [1, `k${at}`], [40], [2, "new", "k3"]] as const) {
+      const m = Object.fromEntries(entries.toSpliced(at, count, ...added.map((name): [string, unknown] => [name, {}])));
+      const to = saved(stored, (value) => Object.assign(value, { m }));
+      assert.deepEqual(JSON.parse(to), { x: 1, m });
+      assert.match(to, /^\{"x":1\.0,/);
+    }
+  }
+});
+
 test("an ordinary save decodes nothing", () => {
   const codec = json(() => assert.fail());
   const { to } = new Base("context", ['{"n":1,"x":1}'], '{"n":1}').save('{"n":2,"m":1}', codec, "auto");
