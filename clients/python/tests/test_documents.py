@@ -662,3 +662,68 @@ def test_a_mask_is_not_stored_in_the_place_of_a_secret() -> None:
     with pytest.raises(ValueError, match="key cannot be stored"):
         save(document)
     assert not store.saves
+
+
+class Omitting(pydantic.BaseModel):
+    """Leaves out what is empty, and writes an empty `votes` as null."""
+
+    cart: dict[str, int] = {}
+    tags: list[str] = []
+    votes: dict[str, int] = {}
+    limits: dict[str, int] = {"a": 1}
+    rooms: "dict[int, Omitting]" = {}
+    inner: "Omitting | None" = None
+    owner: PydanticItem | None = None
+
+    @pydantic.model_serializer(mode="wrap")
+    def omit(self, write: Any) -> dict[str, Any]:
+        return {name: item or None for name, item in write(self).items() if item or name == "votes"}
+
+    @pydantic.field_validator("votes", mode="before")
+    @classmethod
+    def read_null(cls, votes: Any) -> Any:
+        return votes or {}
+
+
+@pytest.mark.parametrize(
+    ("stored", "edit", "wanted"),
+    [
+        ('{"cart":{"milk":1}}', lambda value: value.cart.clear(), '{"cart":{}}'),
+        ('{"tags":["a"]}', lambda value: value.tags.clear(), '{"tags":[]}'),
+        ('{"votes":{"a":1}}', lambda value: value.votes.clear(), '{"votes":{}}'),
+        ("{}", lambda value: value.limits.clear(), '{"limits":{}}'),
+        ('{"rooms":{"7":{"tags":["a"]}}}', lambda value: value.rooms[7].tags.clear(), '{"rooms":{"7":{"tags":[]}}}'),
+        ('{"rooms":{"7":{"tags":["a"]}}}', lambda value: value.rooms.clear(), '{"rooms":{}}'),
+        ('{"inner":{"cart":{"milk":1}}}', lambda value: setattr(value, "inner", None), "{}"),
+        ('{"tags":["a"],"owner":{"id":1}}', lambda value: vars(value).update(tags=[], owner=None), '{"tags":[]}'),
+    ],
+)
+def test_emptying_what_the_type_omits_removes_only_its_members(stored: str, edit: Any, wanted: str) -> None:
+    document, store = opened(stored, Omitting)
+    edit(document.value)
+    save(document)
+    assert store.to == wanted
+
+
+def test_an_object_that_the_type_omits_although_it_is_not_empty_is_removed() -> None:
+    class Sparse(pydantic.BaseModel):
+        limits: dict[str, int] = {"a": 1}
+
+        @pydantic.model_serializer
+        def omit_default(self) -> dict[str, Any]:
+            return {} if self.limits == {"a": 1} else {"limits": self.limits}
+
+    document, store = opened('{"limits":{"a":2}}', Sparse)
+    document.value.limits["a"] = 1
+    save(document)
+    assert store.to == "{}"
+
+
+def test_adding_to_a_list_that_the_type_omits_keeps_the_items_that_it_hides() -> None:
+    class Short(Omitting):
+        tags: Annotated[list[str], pydantic.AfterValidator(lambda tags: [tag for tag in tags if len(tag) < 3])] = []
+
+    document, store = opened('{"tags":["hidden"]}', Short)
+    document.value.tags.append("a")
+    save(document)
+    assert store.to == '{"tags":["hidden","a"]}'

@@ -14,10 +14,10 @@ from typing import Any
 from rejoin._codecs import UNTYPED, Codec
 from rejoin._concealed import Concealed, check_stored, find_concealed
 from rejoin._defaults import find_defaults
-from rejoin._exact_json import Json, read_exact, write_exact
+from rejoin._exact_json import Json, Path, at, read_exact, write_exact
 from rejoin._layout import Layout
-from rejoin._patch import Patch, at
-from rejoin._records import Objects, find_objects
+from rejoin._patch import Patch
+from rejoin._records import Holdings, Objects, find_objects
 
 
 @dataclass(frozen=True)
@@ -54,14 +54,25 @@ class Draft:
 
         if self.codec is UNTYPED:
             return replace(draft, text=write_exact(patched(Patch(True, objects))))
+        holdings = Holdings(value, edited)
+        removed: set[Path] = set()
+
+        def is_held(path: Path) -> bool:
+            return path not in removed and holdings.has_container(path)
+
         for respells in (True, False):
-            text = write_exact(tree := patched(patch := Patch(False, objects, (), respells)))
+            new_patch = functools.partial(Patch, False, objects, respells=respells, is_held=is_held)
+            text = write_exact(tree := patched(patch := new_patch()))
+            # A type may also leave out what is not empty, such as a default. Each round gives up a path for good.
+            while wrong := self._not_omitted(text, patch.emptied):
+                removed.update(wrong)
+                text = write_exact(tree := patched(patch := new_patch()))
             if filled_in := set(patch.filled_in):
                 # The default of a whole object, such as `{"a": 1}` for a dict, is gone once a part of it is stored.
                 partial = self._shown(text)
-                whole = self._shown(write_exact(patched(Patch(False, objects, filled_in, respells))))
+                whole = self._shown(write_exact(patched(new_patch(filled_in))))
                 if lost := {path for path in filled_in if at(partial, path) != at(whole, path)}:
-                    text = write_exact(tree := patched(patch := Patch(False, objects, lost, respells)))
+                    text = write_exact(tree := patched(patch := new_patch(lost)))
             # Neither dataclasses nor models check an assignment, and a document that does not fit could not be opened.
             result = self.codec.decode(text)
             if self.codec.conceals:
@@ -91,6 +102,13 @@ class Draft:
             with contextlib.suppress(ValueError):
                 return self.codec.decode(write_exact(_with_defaults(read_exact(self.text), fresh, self.seen)))
         return value
+
+    def _not_omitted(self, text: bytes, emptied: list[Path]) -> list[Path]:
+        """The innermost of these paths that the type still shows. They may be all that is wrong with the others."""
+        shown = self._shown(text) if emptied else None
+        wrong = [path for path in emptied if shown is None or at(shown, path) is not None]
+        depth = max(map(len, wrong), default=0)
+        return [path for path in wrong if len(path) == depth]
 
     def _shown(self, text: bytes) -> Json:
         try:

@@ -5,6 +5,7 @@ In an *exact* tree, a number that Python might spell otherwise is the `bytes` of
 Invariant: writing an exact tree gives every number the digits that it was read with.
 """
 
+import functools
 import itertools
 import json
 import marshal
@@ -15,11 +16,19 @@ from collections.abc import Sequence
 from typing import Any
 
 Json = Any
+Path = tuple[str | int, ...]
 
 # The only integer whose spelling `int` forgets. A match inside a string only costs time.
 _NEGATIVE_ZERO = re.compile(rb"-0[\s,\]}]")
 # Later versions also record which objects are shared or interned, so equal trees could differ.
 _MARSHAL_VERSION = 2
+
+
+def at(tree: Json, path: Path) -> Json:
+    try:
+        return functools.reduce(operator.getitem, path, tree)
+    except (LookupError, TypeError):
+        return None
 
 
 def read_exact(document: bytes) -> Json:

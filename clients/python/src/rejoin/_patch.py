@@ -9,20 +9,17 @@ from __future__ import annotations
 
 import functools
 import json
-import operator
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 
 from rejoin._errors import RefusedError
-from rejoin._exact_json import Json, differing, fingerprint, plain
+from rejoin._exact_json import Json, Path, at, differing, fingerprint, plain
 from rejoin._layout import Layout
 from rejoin._origins import find_origins, is_in_place, spelling_free
 from rejoin._pairing import Pairing
 from rejoin._records import Objects
-
-Path = tuple[str | int, ...]
 
 _ABSENT = object()
 
@@ -39,6 +36,10 @@ class Patch:
     """Those of `filled_in` that are to be stored with their defaults."""
     respells: bool = True
     """Whether a name that is not stored may stand for one that is stored in another spelling."""
+    is_held: Callable[[Path], bool] = lambda _: False
+    """Whether the application still has an object or a list that `edited` lacks."""
+    emptied: list[Path] = field(default_factory=list)
+    """Where that was so, and the type is taken to have left it out for being empty."""
     filled_in: list[Path] = field(default_factory=list)
     """The changed objects that only the type had supplied."""
     _doubts: list[tuple[Path, Callable[[Json], bool]]] = field(default_factory=list)
@@ -58,6 +59,12 @@ class Patch:
         return None
 
     def value(self, stored: Json, seen: Json, edited: Json, layout: Layout, path: Path = ()) -> Json:
+        if (edited is _ABSENT or edited is None) and isinstance(seen, dict | list) and self.is_held(path):
+            # Removing the container would also remove the members that other writers add.
+            self.emptied.append(path)
+            return self.value(stored, seen, type(seen)(), layout, path) if type(stored) is type(seen) else type(seen)()
+        if edited is _ABSENT:
+            return _ABSENT
         if isinstance(edited, dict) and isinstance(seen, dict):
             if isinstance(stored, dict):
                 return self._object(stored, seen, edited, layout, path)
@@ -68,6 +75,8 @@ class Patch:
             return self._object(stored, {}, edited, layout, path)
         elif isinstance(edited, list | tuple) and isinstance(stored, list) and isinstance(seen, list):
             return self._array(stored, seen, edited, layout, path)
+        elif isinstance(edited, list | tuple) and isinstance(stored, list) and seen is _ABSENT:
+            return self._array(stored, [], edited, layout, path)
         written = plain(edited)
         return stored if seen == written and _key(seen) == _key(written) else written
 
@@ -94,7 +103,10 @@ class Patch:
             before = [seen.get(name, _ABSENT) for name in names]
             for name in seen.keys() - edited.keys():
                 for stored_name in stored_names(name):
-                    result.pop(stored_name, None)
+                    old = stored.get(stored_name, _ABSENT)
+                    result[stored_name] = self.value(old, seen[name], _ABSENT, layout.field(stored_name), (*path, name))
+                    if result[stored_name] is _ABSENT:
+                        del result[stored_name]
                 if hidden:
                     doubted.append(name)
         for index in differing(before, list(edited.values())):
@@ -208,13 +220,6 @@ class Patch:
             result += replaced.get(place, stored[place : place + 1])
             start = place + 1
         return result + stored[start:]
-
-
-def at(tree: Json, path: Path) -> Json:
-    try:
-        return functools.reduce(operator.getitem, path, tree)
-    except (LookupError, TypeError):
-        return None
 
 
 def _is_unchanged(names: Sequence[str], seen: Json, edited: Json, shown: Json) -> bool:

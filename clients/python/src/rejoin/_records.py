@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+from collections.abc import Mapping
 from typing import Any
 
-from rejoin._exact_json import Json
+from rejoin._exact_json import Json, Path, at
 
 SCALARS = frozenset({str, int, float, bool, type(None)})
 # Programs have far fewer types, unless they make them as they run.
@@ -57,6 +58,34 @@ def find_objects(value: Any, tree: Json) -> Objects:
             if _is_nested(parts) or list in map(type, parts):
                 waiting += zip(value.values(), parts, strict=True)
     return found
+
+
+class Holdings:
+    """Finds the application's objects by their path in `tree`, which is `value` as its type writes it."""
+
+    def __init__(self, value: Any, tree: Json) -> None:
+        self._parts: dict[Path, tuple[Any, Json]] = {(): (_members(value, tree), tree)}
+
+    def has_container(self, path: Path) -> bool:
+        """Whether the value has a collection or a record there, even if the type has left it out."""
+        part = at(self._at(path[:-1])[0], path[-1:])
+        return isinstance(part, Mapping | list | tuple | set | frozenset) or record_of(type(part)) is not None  # type: ignore[arg-type]
+
+    def _at(self, path: Path) -> tuple[Any, Json]:
+        if path not in self._parts:
+            value, tree = (at(outer, path[-1:]) for outer in self._at(path[:-1]))
+            self._parts[path] = _members(value, tree), tree
+        return self._parts[path]
+
+
+def _members(value: Any, tree: Json) -> Any:
+    """By their names or indexes in the document."""
+    if record := record_of(type(value)):  # type: ignore[arg-type]
+        return {stored: getattr(value, name, None) for name, stored in record.names.items() if stored}
+    if not isinstance(value, Mapping):
+        return value
+    names = tree if isinstance(tree, dict) and len(tree) == len(value) else map(str, value)
+    return dict(zip(names, value.values(), strict=True))
 
 
 def _is_mutable(kind: Any) -> bool:
