@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -30,7 +29,7 @@ type saveBase struct {
 
 // newBase copies the documents, which the application may change in place.
 func newBase(context CausalContext, documents ...[]byte) *saveBase {
-	base := &saveBase{context: context, requestID: fmt.Appendf(nil, "%016x%016x", rand.Uint64(), rand.Uint64())}
+	base := &saveBase{context: context, requestID: automaticRequestID()}
 	for _, document := range documents {
 		base.documents = append(base.documents, bytes.Clone(document))
 		base.sizeBytes += len(document)

@@ -5,7 +5,8 @@
 package rejoin
 
 import (
-	"crypto/rand"
+	"fmt"
+	"math/rand/v2"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -40,10 +41,7 @@ func (b *Bucket) applyRequest(item Item) (*rejoinpb.ApplyRequest, error) {
 		put.Context = nil
 	}
 	if len(put.RequestId) == 0 {
-		put.RequestId = make([]byte, 16)
-		if _, err := rand.Read(put.RequestId); err != nil {
-			return nil, unavailable("", "no request id could be drawn: %v", err)
-		}
+		put.RequestId = automaticRequestID()
 	}
 	request := &rejoinpb.ApplyRequest{Bucket: b.name, Key: []byte(item.Key), Operation: item.Value}
 	return request, copyFields(put, request, "an operation")
@@ -88,4 +86,9 @@ func copyFields(put *rejoinpb.PutRequest, request proto.Message, kind string) (e
 		return err == nil
 	})
 	return err
+}
+
+// automaticRequestID makes up an id. With the prefix, its write needs no majority.
+func automaticRequestID() []byte {
+	return fmt.Appendf(nil, "auto:%016x%016x", rand.Uint64(), rand.Uint64())
 }

@@ -14,9 +14,9 @@ import { issueFor, sendWrite } from "./send-write.ts";
 import { textOrBytes } from "./values.ts";
 import { Write } from "./write-state.ts";
 
-/** Text, so that it can travel in JSON or as an `Idempotency-Key`. */
+/** Text, so that it can travel in JSON or as an `Idempotency-Key`. With the prefix, its write needs no majority. */
 export function randomRequestId(): string {
-  return bytesToHex(crypto.getRandomValues(new Uint8Array(16)));
+  return `auto:${bytesToHex(crypto.getRandomValues(new Uint8Array(16)))}`;
 }
 
 export async function sendOperation(

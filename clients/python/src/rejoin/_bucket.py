@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
-import os
 import random
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
@@ -46,7 +45,7 @@ from rejoin._options import (
 from rejoin._pipeline import Method, Reply
 from rejoin._request import ATTEMPTS_MAX, Send, backoff
 from rejoin._routing import Route
-from rejoin._saves import Base
+from rejoin._saves import Base, automatic_request_id
 from rejoin._tokens import AnyWrite
 from rejoin._values import (
     CONDITIONS,
@@ -276,7 +275,7 @@ class Bucket:
     def _apply_request(
         self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, fields: dict[str, Any]
     ) -> kv_pb2.ApplyRequest:
-        fields = fields | {"request_id": as_bytes(fields.get("request_id") or os.urandom(16))}
+        fields = fields | {"request_id": as_bytes(fields.get("request_id") or automatic_request_id())}
         if fields.get("condition") != kv_pb2.CONDITION_IF_CONTEXT:
             fields.setdefault("context", b"")
         return kv_pb2.ApplyRequest(operation=as_document(operation), **self._addressed(key, fields))

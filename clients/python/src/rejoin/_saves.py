@@ -12,13 +12,18 @@ from dataclasses import dataclass, field
 from rejoin.v1 import kv_pb2
 
 
+def automatic_request_id() -> bytes:
+    """With the prefix, its write needs no majority."""
+    return b"auto:" + os.urandom(16).hex().encode()
+
+
 @dataclass(frozen=True)
 class Base:
     """What a writer has read or written last: no document, one, or siblings."""
 
     context: bytes
     documents: Sequence[bytes]
-    request_id: bytes = field(default_factory=lambda: os.urandom(16))
+    request_id: bytes = field(default_factory=automatic_request_id)
     """That of the save from here, so that repeating it after an unknown outcome counts once."""
 
     @property
