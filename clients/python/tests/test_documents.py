@@ -551,11 +551,13 @@ def test_one_save_changes_an_item_and_appends_another() -> None:
     assert store.to == '{"rows":[{"name":"a","done":true},{"name":"b"},{"name":"c","done":false}]}'
 
 
-def test_removing_one_of_two_items_that_only_look_equal_is_unclear() -> None:
+def test_removing_one_of_two_items_that_only_look_equal_is_unclear_in_a_copy() -> None:
     document, store = opened('{"rows":[{"name":"a","x":1},{"name":"a","x":2}]}', Rows)
-    del document.value.rows[0]
     with pytest.raises(rejoin.RefusedError, match="look equal"):
-        save(document)
+        asyncio.run(document.save_copy(Rows(rows=[Row(name="a")])))
+    del document.value.rows[0]
+    save(document)
+    assert store.to == '{"rows":[{"name":"a","x":2}]}'
     document.value.rows.clear()
     save(document)
     assert store.to == '{"rows":[]}'
@@ -727,3 +729,110 @@ def test_adding_to_a_list_that_the_type_omits_keeps_the_items_that_it_hides() ->
     document.value.tags.append("a")
     save(document)
     assert store.to == '{"tags":["hidden","a"]}'
+
+
+class Member(pydantic.BaseModel):
+    name: str
+    role: str
+
+
+class Team(pydantic.BaseModel):
+    rows: list[Member]
+
+
+TEAM = '{"rows":[{"name":"anna","role":"admin","token":"annas"},{"name":"ben","role":"user","token":"bens"}]}'
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+@pytest.mark.parametrize("bens_role", ["user", "guest"])
+def test_a_new_item_inherits_nothing_from_one_that_shares_a_value(is_copy: bool, bens_role: str) -> None:
+    document, store = opened(TEAM, Team)
+    value = copy.deepcopy(document.value) if is_copy else document.value
+    value.rows.pop(0)
+    value.rows[0].role = bens_role
+    value.rows.append(Member(name="carl", role="admin"))
+    with pytest.raises(rejoin.RefusedError, match="UNCLEAR_EDIT"):
+        asyncio.run(document.save_copy(value) if is_copy else document.save())
+    assert not store.saves
+
+
+def test_an_object_keeps_its_own_hidden_fields_even_if_it_comes_to_equal_a_removed_one() -> None:
+    document, store = opened(TEAM, Team)
+    vars(document.value.rows[0]).update(vars(document.value.rows.pop(1)))
+    save(document)
+    assert store.to == '{"rows":[{"name":"ben","role":"user","token":"annas"}]}'
+
+
+@pytest.mark.parametrize("model", [None, Team])
+def test_a_change_to_a_kept_item_that_may_have_been_replaced_is_refused(model: Any) -> None:
+    document, store = opened('{"rows":[{"name":"anna","role":"admin"}]}', model)
+    rows = document.value.rows if model else document.value["rows"]
+    anna = rows[0]
+    fields = vars(anna) if model else anna
+    store.merged = merged = '{"rows":[{"name":"carl","role":"admin"}]}'
+    save(document)
+    fields["role"] = "guest"
+    with pytest.raises(rejoin.RefusedError, match="STALE_VALUE"):
+        save(document)
+    save(document)
+    assert store.to == merged
+    fields["role"] = "user"
+    rows.append(anna)
+    save(document)
+    assert store.to == '{"rows":[{"name":"carl","role":"admin"},{"name":"anna","role":"user"}]}'
+
+
+def test_a_kept_model_does_not_become_one_with_other_extra_fields() -> None:
+    loose = pydantic.create_model("Loose", __config__=pydantic.ConfigDict(extra="allow"), role=(str, ""))
+    rows = pydantic.create_model("LooseRows", rows=(list[loose], []))  # type: ignore[valid-type]
+    document, store = opened('{"rows":[{"name":"anna","role":"admin"}]}', rows)
+    anna = document.value.rows[0]
+    store.merged = '{"rows":[{"name":"carl","role":"admin"}]}'
+    save(document)
+    assert (anna.name, document.value.rows[0].name) == ("anna", "carl")
+
+
+LONG = "0.12345678901234567890123"
+
+
+@pytest.mark.parametrize(
+    ("stored", "edit", "wanted"),
+    [
+        ('{"a":{"p":N},"b":{}}', lambda value: value["b"].update(value.pop("a")), '{"b":{"p":N}}'),
+        ('{"a":[N],"b":[1]}', lambda value: value["b"].append(value["a"].pop()), '{"a":[],"b":[1,N]}'),
+        ('{"a":N,"b":0.5}', lambda value: value.update(a=value["b"], b=value["a"]), '{"a":0.5,"b":N}'),
+    ],
+)
+@pytest.mark.parametrize("number", [LONG, "1.00000000000000000001", "1e400"])
+def test_a_moved_number_keeps_its_digits(stored: str, edit: Any, wanted: str, number: str) -> None:
+    document, store = opened(stored.replace("N", number))
+    edit(document.value)
+    save(document)
+    assert store.to == wanted.replace("N", number)
+
+
+def test_a_new_number_takes_no_digits_from_one_that_stays_or_is_ambiguous() -> None:
+    document, store = opened('{"a":1.00000000000000000001,"b":2}')
+    document.value["b"] = 1.0
+    save(document)
+    assert store.to == '{"a":1.00000000000000000001,"b":1.0}'
+    document, store = opened(f'{{"a":[{LONG},{LONG}4]}}')
+    document.value["b"] = document.value.pop("a")
+    with pytest.raises(rejoin.RefusedError, match="UNCLEAR_EDIT"):
+        save(document)
+
+
+class Anything(pydantic.BaseModel, extra="allow"):
+    part: Any = None
+    inner: "Anything | None" = None
+
+
+@pytest.mark.parametrize("stored", ["{}", '{"part":1,"extra":1}'])
+@pytest.mark.parametrize("number", [float("inf"), float("nan")])
+def test_a_number_that_pydantic_would_write_as_null_is_not_sent(stored: str, number: float) -> None:
+    for name, new in (("part", number), ("part", {"a": [number]}), ("extra", number), ("inner", Anything(part=number))):
+        document, store = opened(stored, Anything)
+        setattr(document.value, name, new)
+        with pytest.raises(ValueError, match="JSON"):
+            save(document)
+        assert not store.saves

@@ -6,6 +6,7 @@ Invariant: pydantic is used only through the application's own model, and is nev
 from __future__ import annotations
 
 import dataclasses
+import functools
 import json
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
@@ -15,6 +16,9 @@ from rejoin._dataclasses import reader, write
 from rejoin._exact_json import Json
 
 T = TypeVar("T")
+
+# One for each type of document, of which a program has few.
+_SERIALIZERS_MAX = 256
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,6 +40,13 @@ def _as_it_is(value: dict[str, Any]) -> Json:
 UNTYPED = Codec(json.loads, _as_it_is)
 
 
+@functools.lru_cache(_SERIALIZERS_MAX)
+def _with_infinities(serializer: Any) -> Any:
+    """pydantic writes `inf` and `nan` as null where it infers their type. A save must see them, to refuse them."""
+    build, (schema, config, *rest) = serializer.__reduce__()
+    return build(schema, (config or {}) | {"ser_json_inf_nan": "constants"}, *rest)
+
+
 def codec_for(model: type[Any] | None) -> Codec[Any]:
     if model is None:
         return UNTYPED
@@ -46,7 +57,7 @@ def codec_for(model: type[Any] | None) -> Codec[Any]:
             return model.__pydantic_validator__.validate_json(document)
 
         def encode(value: Any) -> Json:
-            serializer = model.__pydantic_serializer__
+            serializer = _with_infinities(model.__pydantic_serializer__)
             return serializer.to_python(value, mode="json", by_alias=True, round_trip=True, warnings=False)
 
     elif isinstance(model, type) and dataclasses.is_dataclass(model):

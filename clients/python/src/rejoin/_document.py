@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any, Generic, Protocol, TypeVar, Unpack
 
 from rejoin._codecs import Codec
+from rejoin._detached import Detached
 from rejoin._draft import Draft
 from rejoin._dump import Dump
 from rejoin._errors import RefusedError, RejoinError, UnavailableError
@@ -63,6 +64,7 @@ class Document(Generic[T]):
         self._unread: Draft | None = None
         # The same, if the program has assigned another object meanwhile.
         self._suspect: Draft | None = None
+        self._detached = Detached()
         self._base = Base(b"", [])
         self._draft = Draft(codec, _EMPTY, {})
         # What the type makes of a missing key, unless that is nothing.
@@ -92,7 +94,8 @@ class Document(Generic[T]):
         """The document. Saves and reloads change it in place, so you may keep references to it and to its parts.
 
         For a missing key it is empty, or has the type's defaults. If the type has required fields, assign it first.
-        A copy from before a save, which lacks what that has merged, is refused with `STALE_VALUE`.
+        A copy from before a save, which lacks what that has merged, is refused with `STALE_VALUE`. So is a change
+        to a kept item without an id, if another writer has changed or replaced it.
         """
         self._unread = None
         return self._assigned()
@@ -141,6 +144,7 @@ class Document(Generic[T]):
         """Gets the document again, and discards unsaved changes."""
         async with self._turn:
             self._show_read(await self._store.get(self._key, quorum=quorum, timeout=timeout))
+            self._detached.forgive()
 
     async def delete(self, **options: Unpack[WriteOptions]) -> None:
         """Deletes the document, with any concurrent edits. `value` is then empty, and a save creates the key again."""
@@ -172,6 +176,7 @@ class Document(Generic[T]):
         return self._value
 
     def _check_current(self, draft: Draft) -> None:
+        self._detached.check(self._value)
         if self._suspect and undoes_merge(self._suspect.tree, self._draft.tree, draft.tree, self._layout):
             raise RefusedError(
                 "`value` was assigned without being read since the last save, and lacks another writer's edit;"
@@ -292,7 +297,9 @@ class Document(Generic[T]):
         value = decode(document)
         seen = encode(value)
         if self._value is not _UNSET and not self._is_copy:
-            value = Refresh().value(self._value, value, self._layout)
+            refresh = Refresh()
+            value = refresh.value(self._value, value, self._layout)
+            self._detached.watch(refresh.detached)
             expected, seen = seen, encode(value)
             if seen != expected:
                 value = Refresh(separates=True).value(value, decode(document), self._layout)

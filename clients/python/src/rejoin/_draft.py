@@ -50,7 +50,7 @@ class Draft:
         seen = self.tree
 
         def patched(patch: Patch) -> Json:
-            return patch.value(stored, seen, edited, layout)
+            return patch.document(stored, seen, edited, layout)
 
         if self.codec is UNTYPED:
             return replace(draft, text=write_exact(patched(Patch(True, objects))))

@@ -17,8 +17,9 @@ from decimal import Decimal
 from rejoin._errors import RefusedError
 from rejoin._exact_json import Json, Path, at, differing, fingerprint, plain
 from rejoin._layout import Layout
+from rejoin._moved_numbers import with_moved_digits
 from rejoin._origins import find_origins, is_in_place, spelling_free
-from rejoin._pairing import Pairing
+from rejoin._pairing import Pairing, is_same_item
 from rejoin._records import Objects
 
 _ABSENT = object()
@@ -47,6 +48,12 @@ class Patch:
     _untouched: dict[Path, dict[str, Json]] = field(default_factory=dict)
     """The stored fields by which a changed item is recognised: a type that sorts may show another in its place."""
 
+    _dropped: list[Json] = field(default_factory=list)
+    """The stored parts that were removed or overwritten."""
+
+    def document(self, stored: Json, seen: Json, edited: Json, layout: Layout) -> Json:
+        return with_moved_digits(self.value(stored, seen, edited, layout), self._dropped)
+
     def lost_change(self, read_back: Callable[[], Json]) -> RefusedError | None:
         """`read_back` gives the result as the type shows it, and is called only if a change is in doubt."""
         shown = read_back() if self._doubts else None
@@ -64,6 +71,7 @@ class Patch:
             self.emptied.append(path)
             return self.value(stored, seen, type(seen)(), layout, path) if type(stored) is type(seen) else type(seen)()
         if edited is _ABSENT:
+            self._dropped.append(stored)
             return _ABSENT
         if isinstance(edited, dict) and isinstance(seen, dict):
             if isinstance(stored, dict):
@@ -78,7 +86,10 @@ class Patch:
         elif isinstance(edited, list | tuple) and isinstance(stored, list) and seen is _ABSENT:
             return self._array(stored, [], edited, layout, path)
         written = plain(edited)
-        return stored if seen == written and _key(seen) == _key(written) else written
+        if seen == written and _key(seen) == _key(written):
+            return stored
+        self._dropped.append(stored)
+        return written
 
     def _object(self, stored: Json, seen: Json, edited: Json, layout: Layout, path: Path) -> Json:
         result = dict(stored)
@@ -126,44 +137,52 @@ class Patch:
         return result
 
     def _array(self, stored: list[Json], seen: list[Json], edited: Sequence[Json], layout: Layout, path: Path) -> Json:
-        pairing = Pairing(seen, edited)
-        olds, news = pairing.old_left, pairing.new_left
         may_be_changed = layout.id_field is None and not layout.is_set
-        shown, held = self.objects.get(id(seen)), self.objects.get(id(edited))
-        if may_be_changed and shown and held:
-            pairing.add({index: index for index in set(olds).intersection(news) if shown[index] is held[index]})
-        touched = {index for index in pairing.sources if fingerprint(seen[index]) != fingerprint(edited[index])}
+        shown, held = (self.objects.get(id(side), []) if may_be_changed else [] for side in (seen, edited))
+        has_objects = bool(shown and held)
+        is_copy = not has_objects or set(map(id, shown)).isdisjoint(map(id, held))
+        pairing = Pairing(seen, edited, objects=((), ()) if is_copy else (shown, held))
+        olds, news = (
+            sorted([*pairing.old_left, *pairing.sources.values()]),
+            sorted([*pairing.new_left, *pairing.sources]),
+        )
+        touched = {new for new, old in pairing.sources.items() if fingerprint(seen[old]) != fingerprint(edited[new])}
         pairing.match(fingerprint)
         pairing.match(_key)
         untouched = pairing.sources.keys() - touched
-        if layout.id_field is not None:
-            pairing.match(lambda item: _id(item, layout))
-        elif may_be_changed and shown and held:
-            # An object that was shown is no other item, whatever it shares with one.
-            known = set(map(id, shown)) if pairing.new_left else set()
-            pairs = pairing.by_fields(_key).items()
-            pairing.add({new: old for new, old in pairs if held[new] is shown[old] or id(held[new]) not in known})
-        elif may_be_changed:
-            if len(olds) > 1 or olds != news:
-                pairing.add(pairing.by_fields(_key))
-            if pairing.old_left == pairing.new_left:
-                pairing.add({index: index for index in pairing.new_left})
-        sources = pairing.sources
-        order = [sources[index] for index in news if index in sources]
-        is_reordered = order != sorted(order)
 
         origins: dict[int, int] | None = None
         if not (self.keeps_items or is_in_place(stored, seen)):
             origins = find_origins(stored, seen, layout.id_field)
-            needed = [*pairing.old_left, *(old for new, old in sources.items() if is_reordered or new not in untouched)]
-            if not all(index in origins for index in needed):
-                raise _unclear(path, "which stored item the changed one is")
 
         def origin(index: int) -> int | None:
             return index if origins is None else origins.get(index)
 
         def stored_at(index: int) -> Json:
             return stored[index if origins is None else origins[index]]
+
+        def hides_nothing(index: int) -> bool:
+            return self.keeps_items or (origin(index) is not None and _is_intact(stored_at(index), seen[index]))
+
+        if layout.id_field is not None:
+            pairing.match(lambda item: _id(item, layout))
+        elif may_be_changed:
+            guesses = pairing.by_fields(_key) if has_objects or len(olds) > 1 or olds != news else {}
+            # A wrong guess would give a new item what the type lacks of a removed one.
+            pairing.add(
+                {new: old for new, old in guesses.items() if is_same_item(seen[old], edited[new]) or hides_nothing(old)}
+            )
+            may_have_moved = any(guesses.get(index, index) != index for index in pairing.new_left)
+            if not has_objects and not may_have_moved and pairing.old_left == pairing.new_left:
+                pairing.add({index: index for index in pairing.new_left})
+        sources = pairing.sources
+        order = [sources[index] for index in news if index in sources]
+        is_reordered = order != sorted(order)
+
+        if origins is not None:
+            needed = [*pairing.old_left, *(old for new, old in sources.items() if is_reordered or new not in untouched)]
+            if not all(index in origins for index in needed):
+                raise _unclear(path, "which stored item the changed one is")
 
         # An item that is left over on each side may be one that was changed, and would lose what the type lacks.
         if may_be_changed and any(isinstance(edited[index], dict | list | tuple) for index in pairing.new_left):
@@ -175,13 +194,17 @@ class Patch:
             gone = {fingerprint(seen[index]): stored_at(index) for index in pairing.old_left}
             removed = set(pairing.old_left)
             twins = [(index, gone[mark]) for index, mark in enumerate(map(fingerprint, seen)) if mark in gone]
-            staying = {fingerprint(seen[index]) for index, _ in twins if index not in removed}
+            certain = set() if is_copy else set(map(id, held))
+            kept = (index for index, _ in twins if index not in removed)
+            staying = {fingerprint(seen[index]) for index in kept if is_copy or id(shown[index]) not in certain}
             for index, twin in twins:
                 if fingerprint(seen[index]) in staying and origin(index) is not None and stored_at(index) != twin:
                     raise _unclear(path, "which of the items that look equal was removed")
 
             if len(stored) > len(seen):
                 self._doubts.append((path, functools.partial(_shows_again, gone, edited)))
+
+        self._dropped += map(stored_at, pairing.old_left)
 
         def item(index: int) -> Json:
             if index not in sources:

@@ -10,6 +10,9 @@ from typing import Any
 from rejoin._exact_json import Json, Path, at
 
 SCALARS = frozenset({str, int, float, bool, type(None)})
+# What a model keeps beside its declared fields.
+FIELDS_SET = "__pydantic_fields_set__"
+EXTRA = "__pydantic_extra__"
 # Programs have far fewer types, unless they make them as they run.
 _TYPES_MAX = 1024
 
@@ -30,9 +33,9 @@ class Record:
 def record_of(kind: Any) -> Record | None:
     if hasattr(kind, "model_fields"):
         names = {name: field.serialization_alias or name for name, field in kind.model_fields.items()}
-        names["__pydantic_fields_set__"] = ""
+        names[FIELDS_SET] = ""
         if kind.model_config.get("extra") == "allow":
-            names["__pydantic_extra__"] = ""
+            names[EXTRA] = ""
         return Record(names, kind.model_config.get("frozen", False))
     if hasattr(kind, "__dataclass_params__"):
         names = {field.name: field.name for field in dataclasses.fields(kind)}

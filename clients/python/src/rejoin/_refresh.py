@@ -12,8 +12,8 @@ from typing import Any
 
 from rejoin._exact_json import differing, fingerprint, unequal
 from rejoin._layout import Layout
-from rejoin._pairing import Pairing
-from rejoin._records import SCALARS, Record, record_of
+from rejoin._pairing import Pairing, has_id, is_same_item
+from rejoin._records import EXTRA, FIELDS_SET, SCALARS, Record, record_of
 
 
 class Refresh:
@@ -26,6 +26,8 @@ class Refresh:
     def __init__(self, *, separates: bool = False) -> None:
         self._separates = separates
         self._visited: set[int] = set()
+        self.detached: list[object] = []
+        """The items that were taken for removed, but may be among those that were taken for new."""
 
     def value(self, old: Any, new: Any, layout: Layout) -> Any:
         """Returns `old` with the content of `new`, or else `new`."""
@@ -56,8 +58,8 @@ class Refresh:
         old.update(zip(names, items, strict=True))
 
     def _list(self, old: list[Any], new: list[Any], layout: Layout) -> None:
-        contents = _contents(old)
-        pairing = Pairing(contents, _contents(new), differing if contents is old else unequal)
+        contents, new_contents = _contents(old), _contents(new)
+        pairing = Pairing(contents, new_contents, differing if contents is old else unequal)
         olds, news = pairing.old_left, pairing.new_left
         sources: dict[int, int] = {}
         if self._separates:
@@ -68,7 +70,11 @@ class Refresh:
             pairing.match(lambda item: _key(item[name]) if isinstance(item, dict) and name in item else None)
         pairing.match(_key)
         if layout.id_field is None and not layout.is_set:
-            pairing.add(pairing.by_fields(_key))
+            guesses = pairing.by_fields(_key).items()
+            pairing.add({to: at for to, at in guesses if is_same_item(contents[at], new_contents[to])})
+            if pairing.new_left:
+                left = (at for at in pairing.old_left if isinstance(contents[at], dict | list))
+                self.detached += [old[at] for at in left if not has_id(contents[at])]
         sources |= pairing.sources
         item_layout = layout.items
         items = [self.value(old[sources[i]], new[i], item_layout) if i in sources else new[i] for i in news]
@@ -97,14 +103,16 @@ def _contents(items: list[Any]) -> list[Any]:
     records = list(map(record_of, set(map(type, items))))
     if not any(records):
         return items
-    if all(records) and all(map(hasattr, items, itertools.repeat("__dict__"))):
+    if all(record and EXTRA not in record.names for record in records) and all(
+        map(hasattr, items, itertools.repeat("__dict__"))
+    ):
         return list(map(vars, items))
     return list(map(_content, items))
 
 
 def _content(item: Any) -> Any:
     record = record_of(type(item))  # type: ignore[arg-type]
-    return {name: getattr(item, name, None) for name in record.names} if record else item
+    return {name: getattr(item, name, None) for name in record.names if name != FIELDS_SET} if record else item
 
 
 def _others(indexes: list[int], length: int) -> list[int]:
