@@ -4,6 +4,7 @@
 
 import type { Bucket, GetOptions, WriteOptions } from "./bucket.ts";
 import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.ts";
+import { Detached } from "./detached.ts";
 import { type DocumentState, encodeDump } from "./dump.ts";
 import { RefusedError, UnavailableError } from "./errors.ts";
 import { type Identities, identitiesOf } from "./identities.ts";
@@ -37,6 +38,7 @@ export class OpenDocument<T> {
   #unread: string | undefined;
   /** The same, if the program has assigned another object meanwhile. */
   #suspect: string | undefined;
+  readonly #detached = new Detached();
   #base: Base;
   /** A save that may be stored, and whose context is not known yet. */
   #pending: Save | undefined;
@@ -77,7 +79,7 @@ export class OpenDocument<T> {
   /**
    * For a missing key, what the codec makes of `{}`. Saves and reloads change its objects in place, so references to them
    * stay current. Frozen objects are replaced. A copy from before a save, which lacks what that has merged, is refused
-   * with `STALE_VALUE`.
+   * with `STALE_VALUE`. So is a change to a kept item without an id, if another writer has changed or replaced it.
    */
   get value(): T {
     this.#unread = undefined;
@@ -138,6 +140,7 @@ export class OpenDocument<T> {
       const layout = await this.#home.layout(options);
       const read = await this.#home.bucket.get(this.#key, options);
       this.#show(read.context, latestFirst(read), layout);
+      this.#detached.forgive();
     });
   }
 
@@ -162,6 +165,7 @@ export class OpenDocument<T> {
   dump(): string {
     const { context, documents, seen } = this.#base;
     const edited = encodeText(this.#home.codec, this.#value);
+    this.#detached.check(this.#value);
     if (this.#suspect !== undefined && undoesMerge(this.#suspect, seen, edited, AUTO)) throw staleValue();
     const state = { key: this.#key, context, documents, seen, edited, pending: this.#pending };
     return encodeDump(this.#home.bucket.name, state);
@@ -175,6 +179,7 @@ export class OpenDocument<T> {
 
   async #saveAndShow(options: WriteOptions, settles: boolean): Promise<void> {
     const edited = encodeText(this.#home.codec, this.#value);
+    if (!settles) this.#detached.check(this.#value);
     const identities = this.#identities();
     const suspect = settles ? undefined : this.#suspect;
     const layout = await this.#home.layout(options);
@@ -214,7 +219,7 @@ export class OpenDocument<T> {
       // Without a schema, reading the document back would only give the same value.
       const isKnown = view === save.to && !mayFillIn(this.#home.codec) && !this.#holdsCopies;
       if (view === undefined || isKnown) this.#goOnFrom(new Base(context, [save.to], save.edited));
-      else if (isUnchanged()) this.#show(context, [view], layout, save.edited);
+      else if (isUnchanged()) this.#show(context, [view], layout, save);
     } finally {
       await this.#confirm(options);
     }
@@ -259,23 +264,25 @@ export class OpenDocument<T> {
     });
   }
 
-  /** `current` is how `value` encodes now, if that is known. */
-  #show(context: Context, documents: string[], layout: Layout, current?: string): void {
+  /** `saved` is the save that was made of `value` as it is now, if there is one. */
+  #show(context: Context, documents: string[], layout: Layout, saved?: Save): void {
     const { codec } = this.#home;
     const decode = () => decodeText(codec, documents[0] ?? "{}");
     const [shown, siblings] = [decode(), this.#siblingsOf(documents)];
     // A codec may put the same default objects into every value that it decodes, or even return the same value.
     const empty = this.#tryDecode("{}");
     const others = () => (mayFillIn(codec) ? [empty, this.#tryDecode(this.#base.documents[0] ?? "{}")] : []);
-    const merge = new InPlaceMerge(this.#holdsCopies || this.#value === empty ? undefined : this.#value, others);
+    const root = this.#holdsCopies || this.#value === empty ? undefined : this.#value;
+    const merge = new InPlaceMerge(root, others, saved !== undefined && saved.to === documents[0]);
     let value = merge.merge(shown, layout) as T;
-    let seen = (merge.isChanged ? undefined : current) ?? snapshotOf(codec, value);
+    let seen = (merge.isChanged ? undefined : saved?.edited) ?? snapshotOf(codec, value);
     if (merge.hasKeptInstance && !isEquivalent(seen.trim(), snapshotOf(codec, shown).trim())) {
       value = decode();
       seen = snapshotOf(codec, value);
     }
     this.#goOnFrom(new Base(context, documents, seen));
     this.#value = value;
+    this.#detached.watch(merge.detached);
     this.#unread = this.#suspect = undefined;
     this.siblings = siblings;
     this.#shown = { seen, identities: this.#identities() };

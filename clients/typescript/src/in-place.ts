@@ -5,7 +5,7 @@
 
 import { isPlain, kindOf } from "./json-encoder.ts";
 import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
-import { marksOf, Pairs } from "./pairs.ts";
+import { isSameItem, marksOf, Pairs } from "./pairs.ts";
 
 type Fields = Record<string, unknown>;
 
@@ -17,14 +17,21 @@ export class InPlaceMerge {
   hasKeptInstance = false;
   /** The result is not the root as it was. */
   isChanged = false;
+  /** The items that were taken for removed, but may be among those that were taken for new. */
+  readonly detached: object[] = [];
   readonly #root: unknown;
+  readonly #isOwn: boolean;
   readonly #others: () => unknown[];
   #shared: Set<unknown> | undefined;
   /** Large objects, each with the one that it equals. A merge compares a part once for each level above it. */
   readonly #equals = new Map<unknown, unknown>();
 
-  /** `others` returns values that may share parts with `root`, such as the defaults of its type. */
-  constructor(root: unknown, others: () => unknown[]) {
+  /**
+   * `others` returns values that may share parts with `root`, such as the defaults of its type. `isOwn` says that the
+   * source has no other writer's edits, so that its items differ only by what the codec has tidied.
+   */
+  constructor(root: unknown, others: () => unknown[], isOwn: boolean) {
+    this.#isOwn = isOwn;
     this.#root = root;
     this.#others = others;
   }
@@ -90,12 +97,18 @@ export class InPlaceMerge {
     pairBy(idOf);
     pairBy((item) => (isObject(item) ? keyOf(item) : undefined));
     // Items with different ids, or different members of a set, are not versions of each other.
-    const marksIn = (item: unknown) =>
-      isObject(item) && idOf(item) === undefined
-        ? marksOf(Object.entries(item).map(([name, field]) => [name, String(keyOf(field))]))
-        : [];
+    const lacksId = (item: unknown): item is object => isObject(item) && idOf(item) === undefined;
+    const fieldsIn = (item: unknown): [string, string][] =>
+      lacksId(item) ? Object.entries(item).map(([name, field]) => [name, String(keyOf(field))]) : [];
+    const marksIn = (item: unknown) => marksOf(fieldsIn(item));
     if (layout !== "set" && pairs.oldLeft.length > 0 && pairs.newLeft.length > 0) {
-      pairs.byMarks(old.map(marksIn), source.map(marksIn));
+      const accepts = (one: number, other: number) =>
+        this.#isOwn || isSameItem(fieldsIn(old[one]), fieldsIn(source[other]));
+      pairs.byMarks(old.map(marksIn), source.map(marksIn), accepts);
+      for (const index of pairs.newLeft.length > 0 ? pairs.oldLeft : []) {
+        const item = old[index];
+        if (lacksId(item)) this.detached.push(item);
+      }
     }
     for (let index = 0; index < source.length; index++) {
       const kept = old[pairs.partners[index] as number];
@@ -147,7 +160,7 @@ export class InPlaceMerge {
 }
 
 /** The objects that can be reached in more than one way. */
-function repeatedIn(values: unknown[]): Set<unknown> {
+export function repeatedIn(values: unknown[]): Set<unknown> {
   const [visited, repeated] = [new Set<unknown>(), new Set<unknown>()];
   const visit = (value: unknown): void => {
     if (!isObject(value) || ArrayBuffer.isView(value)) return;
@@ -164,7 +177,7 @@ function repeatedIn(values: unknown[]): Set<unknown> {
 }
 
 /** The same text for equal values, whatever the order of their fields. */
-function keyOf(value: unknown): string | undefined {
+export function keyOf(value: unknown): string | undefined {
   if (value === undefined) return undefined;
   if (value instanceof Date) return `time ${value.getTime()}`;
   if (!isObject(value)) return typeof value === "string" ? JSON.stringify(value) : String(value);

@@ -5,10 +5,18 @@
 const SEVERAL = -1;
 /** Unrelated items have these values in common by chance. */
 const COMMON = /^(true|false|null|undefined|0|""|\[\]|\{\})$/;
+const FLAG = /^(true|false|undefined)$/;
 
 /** The marks of an item, for `Pairs.byMarks`. Takes the name of each field, and its value as text. */
 export function marksOf(fields: [name: string, value: string][]): string[] {
   return fields.filter(([, value]) => !COMMON.test(value)).map(([name, value]) => `${name}:${value}`);
+}
+
+/** Whether their fields show it: they have the same `id`, or the new item has all the values of the old one but its flags. */
+export function isSameItem(old: [name: string, value: string][], fields: [name: string, value: string][]): boolean {
+  const values = new Map(fields);
+  const id = old.find(([name, value]) => name === "id" && value !== "null");
+  return (id ? [id] : old).every(([name, value]) => FLAG.test(value) || values.get(name) === value);
 }
 
 export class Pairs {
@@ -63,8 +71,10 @@ export class Pairs {
   /**
    * Pairs those left by the marks that one old and one new item have, and no other item. An item whose marks point to
    * several items stays as it is. Both arguments have the marks of every item of their list.
+   *
+   * That alone is a guess, as a new user may have the role of a removed one, so `accepts` decides about each pair.
    */
-  byMarks(oldMarks: string[][], newMarks: string[][]): void {
+  byMarks(oldMarks: string[][], newMarks: string[][], accepts: (oldIndex: number, newIndex: number) => boolean): void {
     const [oldOwners, newOwners] = [soleOwners(oldMarks), soleOwners(newMarks)];
     const [ofOld, ofNew] = [new Map<number, number>(), new Map<number, number>()];
     for (const [mark, oldIndex] of oldOwners) {
@@ -76,6 +86,7 @@ export class Pairs {
     this.byKey(
       (index) => (ofNew.get(ofOld.get(index) ?? SEVERAL) === index ? index : undefined),
       (index) => ofNew.get(index),
+      ([oldIndex], [newIndex]) => accepts(oldIndex as number, newIndex as number),
     );
   }
 }

@@ -7,6 +7,7 @@
 
 import { RefusedError } from "./errors.ts";
 import type { Identities } from "./identities.ts";
+import { isContainer } from "./json-encoder.ts";
 import {
   fieldsOf,
   isArray,
@@ -23,7 +24,7 @@ import { restoreSpellings } from "./numbers.ts";
 import type { MayOmit } from "./omissions.ts";
 import { findOrigins, meaningOf } from "./origins.ts";
 import { isMap } from "./outline.ts";
-import { marksOf, Pairs } from "./pairs.ts";
+import { isSameItem, marksOf, Pairs } from "./pairs.ts";
 import type { Parts, Splitter } from "./parts.ts";
 import { type Doubts, nameOf, type Path } from "./read-back.ts";
 
@@ -147,6 +148,8 @@ interface Items {
   edited: Parts;
   /** Of `stored` and `seen`. */
   origins: Pairs;
+  /** Whether a seen item is one of the application's objects, and that is still in the array. */
+  isHeld(index: number): boolean;
 }
 
 function patchItems(storedArray: string, seenArray: string, editedArray: string, place: Place): string {
@@ -154,12 +157,30 @@ function patchItems(storedArray: string, seenArray: string, editedArray: string,
   const seen = seenArray === storedArray ? stored : place.splitter.split(seenArray);
   if (edited.length === 0 && seen.length === stored.length) return "[]";
   const isSame = seen.comparedWith(edited);
-  const edits = new Pairs(seen.length, edited.length, isSame);
+  const objects = sharedObjects(place);
+  const hasStayed = objects
+    ? (one: number, other: number) => isSame(one, other) && objects.seen[one] === objects.edited[other]
+    : isSame;
+  const edits = new Pairs(seen.length, edited.length, hasStayed);
   const [first = 0, last = -1] = [edits.newLeft[0], edits.newLeft.at(-1)];
   // If no item has shifted, those between two changes are as untouched as those at the ends.
   const touched =
-    seen.length === edited.length ? edits.oldLeft.filter((index) => !isSame(index, index)) : edits.oldLeft;
-  const items = { stored, seen, edited, origins: findOrigins(stored, seen, touched, idFieldOf(place.layout)) };
+    seen.length === edited.length ? edits.oldLeft.filter((index) => !hasStayed(index, index)) : edits.oldLeft;
+  const origins = findOrigins(stored, seen, touched, idFieldOf(place.layout));
+  const items = {
+    stored,
+    seen,
+    edited,
+    origins,
+    isHeld: (index: number) => objects?.held.has(objects.seen[index]) ?? false,
+  };
+  // An object stays its own item, even if it has come to equal another.
+  if (objects) {
+    edits.byKey(
+      (index) => (items.isHeld(index) ? objects.seen[index] : undefined),
+      (index) => objects.edited[index],
+    );
+  }
   pairEdits(edits, items, place);
   const isMoved = edits.isReordered();
   // After a move, the items are stored in the order in which they are shown. At the equal ends, they may be so already.
@@ -208,6 +229,14 @@ function patchItems(storedArray: string, seenArray: string, editedArray: string,
   return stored.replaced(slots.set(stored.length, waiting.slice(0, -1)));
 }
 
+/** The objects behind an array without ids, unless the application has replaced them all, as by a copy. */
+function sharedObjects(place: Place): { seen: unknown[]; edited: unknown[]; held: Set<unknown> } | undefined {
+  const [seen, edited] = place.identities.map((identities) => identities?.items);
+  if (!seen || !edited || place.layout === "set" || idFieldOf(place.layout) !== undefined) return undefined;
+  const held = new Set<unknown>(edited.filter(isContainer));
+  return seen.some((item) => held.has(item)) ? { seen, edited, held } : undefined;
+}
+
 /** The seen items are the old ones. Those that are left were removed or added. */
 function pairEdits(edits: Pairs, items: Items, place: Place): void {
   const { seen, edited } = items;
@@ -234,7 +263,7 @@ function pairEdits(edits: Pairs, items: Items, place: Place): void {
   checkRemovals(items, edits.oldLeft, place);
 }
 
-/** By the application's objects, then by the values of fields, and last by position. */
+/** By the values of fields, and then by position. */
 function pairWithoutIds(edits: Pairs, items: Items, place: Place): void {
   const { stored, seen, edited, origins } = items;
   const hasParts = (item: string | undefined) => isObject(item) || isArray(item);
@@ -244,24 +273,24 @@ function pairWithoutIds(edits: Pairs, items: Items, place: Place): void {
   };
   const isAligned = () =>
     edits.oldLeft.length === edits.newLeft.length && edits.oldLeft.every((index, at) => index === edits.newLeft[at]);
-  const [oldObjects, newObjects] = place.identities.map((identities) => identities?.items);
-  const hasObjects = oldObjects !== undefined && newObjects !== undefined;
-  // A removal beside a change is refused by all clients alike, if a wrong guess would lose something.
+  const hasObjects = place.identities.length > 0 && place.identities.every((identities) => identities?.items);
+  let mayHaveMoved = false;
+  // A removal beside a change of a copy is refused by all clients alike, if a wrong guess would lose something.
   if (edits.newLeft.length > 0 && (edits.oldLeft.length <= edits.newLeft.length || !edits.oldLeft.some(hidesParts))) {
-    if (hasObjects) {
-      edits.byKey(
-        (index) => (hasParts(seen.get(index)) ? oldObjects[index] : undefined),
-        (index) => newObjects[index],
-      );
-    }
     const isSingleChange = !hasObjects && edits.oldLeft.length === 1 && isAligned();
-    if (!isSingleChange && edits.newLeft.length > 0 && edits.oldLeft.some((index) => isObject(seen.get(index)))) {
-      const marksIn = (item: string) =>
-        isObject(item) ? marksOf(Array.from(fieldsOf(item), ([name, value]) => [name, normalForm(value)])) : [];
-      edits.byMarks(seen.slice().map(marksIn), edited.slice().map(marksIn));
+    if (!isSingleChange && edits.oldLeft.some((index) => isObject(seen.get(index)))) {
+      const fieldsIn = (item: string | undefined): [string, string][] =>
+        item && isObject(item) ? Array.from(fieldsOf(item), ([name, value]) => [name, normalForm(value)]) : [];
+      const marksIn = (item: string) => marksOf(fieldsIn(item));
+      edits.byMarks(seen.slice().map(marksIn), edited.slice().map(marksIn), (one, other) => {
+        // A wrong guess would give a new item what the codec hides of a removed one.
+        const isSafe = !hidesParts(one) || isSameItem(fieldsIn(seen.get(one)), fieldsIn(edited.get(other)));
+        mayHaveMoved ||= !isSafe && one !== other;
+        return isSafe;
+      });
     }
   }
-  if (isAligned()) {
+  if (isAligned() && !mayHaveMoved) {
     // Another object in an item's place may be a changed copy of it, or a new item.
     const isReplaced = (index: number) => hasObjects && isObject(seen.get(index)) && isObject(edited.get(index));
     if (edits.oldLeft.some((index) => isReplaced(index) && hidesParts(index))) throw unclearEdit(place);
@@ -287,7 +316,7 @@ function checkUnaltered({ stored, seen, origins }: Items, indexes: number[], pla
 }
 
 /** If two stored items look the same to the application, the removal of one does not say which. */
-function checkRemovals({ stored, seen, origins }: Items, removed: number[], place: Place): void {
+function checkRemovals({ stored, seen, origins, isHeld }: Items, removed: number[], place: Place): void {
   if (removed.length === 0 || seen === stored) return;
   const originalOf = (index: number) => stored.get(origins.partners[index] ?? -1) ?? "null";
   const gone = new Map<string | undefined, Set<string>>();
@@ -295,9 +324,11 @@ function checkRemovals({ stored, seen, origins }: Items, removed: number[], plac
     gone.set(seen.get(index), (gone.get(seen.get(index)) ?? new Set<string>()).add(originalOf(index)));
   const isRemoved = new Set(removed);
   for (const [index, item] of seen.slice().entries()) {
-    if (isRemoved.has(index)) continue;
+    if (isRemoved.has(index) || isHeld(index)) continue;
     const twins = gone.get(item);
-    for (const twin of twins ?? []) if (!isEquivalent(twin, originalOf(index))) throw unclearEdit(place);
+    for (const twin of twins ?? []) {
+      if (!isEquivalent(twin, originalOf(index))) throw unclearRemoval(twin, originalOf(index), place);
+    }
     // They are all equivalent, so one stands for them from here on.
     if (twins) gone.set(item, new Set([originalOf(index)]));
   }
@@ -314,5 +345,16 @@ function unclearEdit(place: Place): RefusedError {
   const path = nameOf(place.path);
   const problem = `it is unclear which items of ${path} were changed, and the codec does not show all that they hold`;
   const message = `${problem}; save one change at a time, or declare the array with \`byId\``;
+  return new RefusedError({ reason: "UNCLEAR_EDIT", message, metadata: { path } });
+}
+
+/** Takes two stored items that the application sees as equal. Neither smaller saves nor `byId` would tell them apart. */
+function unclearRemoval(one: string, other: string, place: Place): RefusedError {
+  const path = nameOf(place.path);
+  const isRounding = isEquivalent(JSON.stringify(JSON.parse(one)), JSON.stringify(JSON.parse(other)));
+  const cause = isRounding
+    ? "JavaScript rounds their numbers to the same one; use a codec that keeps long numbers, such as with `JSON.rawJSON`"
+    : "the codec hides how they differ; use one that shows it, such as `json()`";
+  const message = `it is unclear which of two equal items of ${path} was removed, because ${cause}`;
   return new RefusedError({ reason: "UNCLEAR_EDIT", message, metadata: { path } });
 }

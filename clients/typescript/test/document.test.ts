@@ -35,10 +35,13 @@ function open(stored: string | undefined, codec: Codec<Any> = json()) {
 }
 
 test("references at every depth stay current", async () => {
-  const { document, merge } = open('{"l":[{"id":1},{"id":2,"n":"a"}],"m":[{"a":1,"n":"a"},{"b":1},{"c":1}],"gone":1}');
+  const { document, merge } = open(
+    '{"l":[{"id":1},{"id":2,"n":"a"}],"m":[{"a":true,"n":"a"},{"b":1},{"c":1}],"gone":1}',
+  );
   const kept = document.value;
   const [list, [first, second], [a, b]] = [kept.l, kept.l, kept.m];
-  const merged = '{"l":[{"id":3},{"id":4},{"id":2,"n":"b"}],"m":[{"a":2,"n":"a"},{"c":1},{"b":1}],"__proto__":{"x":1}}';
+  const merged =
+    '{"l":[{"id":3},{"id":4},{"id":2,"n":"b"}],"m":[{"a":false,"n":"a"},{"c":1},{"b":1}],"__proto__":{"x":1}}';
   await merge(merged);
   assert.equal(JSON.stringify(kept), merged);
   assert(document.value === kept && kept.l === list && list[2] === second && kept.m[0] === a && kept.m[2] === b);
@@ -71,6 +74,62 @@ test("a new or moved item takes nothing from the item that was in its place", as
   assert.equal(await saved(rename), '[{"n":"b!","x":2},{"n":"a!","x":1}]');
   const copy = (list: Any[]) => list.splice(1, 1, { ...list[1], done: true });
   assert.equal(await saved(copy), '[{"n":"a","x":1},{"n":"b","x":2,"done":true}]');
+});
+
+const team = json((value: Any) => ({ l: value.l.map(({ name, role }: Any) => ({ name: name.trim(), role })) }));
+const [anna, ben] = ['"name":"anna","role":"admin","token":"annas"', '"name":"ben","role":"user","token":"bens"'];
+
+test("a new item inherits nothing from one that shares a value", async () => {
+  for (const isCopy of [false, true]) {
+    for (const bensRole of ["user", "guest"]) {
+      const { document, sent } = open(`{"l":[{${anna}},{${ben}}]}`, team);
+      const value = isCopy ? structuredClone(document.value) : document.value;
+      value.l.shift();
+      value.l[0].role = bensRole;
+      value.l.push({ name: "carl", role: "admin" });
+      await assert.rejects(isCopy ? document.saveCopy(value) : document.save(), { reason: "UNCLEAR_EDIT" });
+      assert.equal(sent.length, 0);
+    }
+  }
+});
+
+test("an object keeps its own hidden fields beside a removal, even if it equals the removed one", async () => {
+  const twin = anna.replace("annas", "other");
+  const cases: [string, (list: Any[]) => unknown, string][] = [
+    [ben, (list) => [list.shift(), Object.assign(list[0], { role: "guest" })], ben.replace("user", "guest")],
+    [ben, (list) => Object.assign(list[0], list.pop()), ben.replace("bens", "annas")],
+    [twin, (list) => list.shift(), twin],
+    [twin, (list) => list.pop(), anna],
+  ];
+  for (const [second, edit, wanted] of cases) {
+    const { document, sent } = open(`{"l":[{${anna}},{${second}}]}`, team);
+    edit(document.value.l);
+    await document.save();
+    assert.equal(JSON.stringify(JSON.parse(sent[0]?.operation ?? "").to), `{"l":[{${wanted}}]}`);
+  }
+});
+
+test("a change to a kept item that may have been replaced is refused", async () => {
+  const { document, sent, merge } = open('{"l":[{"name":"milk","qty":1}]}');
+  const [milk] = document.value.l;
+  const jam = { name: "jam", qty: 1 };
+  await merge(JSON.stringify({ l: [jam] }));
+  milk.qty = 5;
+  await assert.rejects(document.save(), { reason: "STALE_VALUE" });
+  await document.save();
+  milk.qty = 6;
+  document.value.l.push(milk);
+  await document.save();
+  const lists = sent.slice(1).map(({ operation }) => JSON.parse(operation).to.l);
+  assert.deepEqual(lists, [[jam], [jam, { name: "milk", qty: 6 }]]);
+});
+
+test("a kept item stays in the document if only the codec has tidied it", async () => {
+  const { document, merge } = open('{"l":[{"name":"anna","role":"admin"}]}', team);
+  const [kept] = document.value.l;
+  kept.name = "ann ";
+  await merge('{"l":[{"name":"ann ","role":"admin"}]}');
+  assert(document.value.l[0] === kept && kept.name === "ann");
 });
 
 test("frozen and shared objects are replaced, and not changed", async () => {

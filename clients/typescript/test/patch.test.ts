@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type Codec, decodeText, encodeText, json } from "../src/codec.ts";
+import { type Codec, decodeText, encodeText, json, text } from "../src/codec.ts";
 import type { Layout } from "../src/layout.ts";
 import { Base } from "../src/save.ts";
 import { firstSeed, generatorOf } from "./random.ts";
@@ -129,12 +129,35 @@ test("an unclear pairing is refused, unless the layout or the codec makes it nee
   assert.equal(saved(stored, edit, names, { fields: { l: { by: "n" } } }), '{"l":[{"n":"b","x":2,"m":1}]}');
   assert.equal(saved(stored, edit, names, { others: "set" }), '{"l":[{"n":"b","m":1}]}');
   assert.equal(saved(stored, edit), '{"l":[{"n":"b","m":1}]}');
-  assert.throws(() => saved(stored.replace('"b"', '"a"'), ({ l }) => l.shift(), names), UNCLEAR);
+  assert.throws(() => saved(stored.replace('"b"', '"a"'), ({ l }) => l.shift(), names), {
+    reason: "UNCLEAR_EDIT",
+    message: /two equal items of value\.l .*`json\(\)`/,
+  });
   const sorted = listOf((items) => items.map(Math.round).sort());
   assert.throws(() => saved('{"l":[2.2,2.9,1.1]}', ({ l }) => l.shift(), sorted), UNCLEAR);
   assert.equal(
     saved('{"l":[2.2,2.9,1.1]}', ({ l }) => l.push(7), sorted),
     '{"l":[2.2,2.9,1.1,7]}',
+  );
+});
+
+test("removing one of two numbers that round alike is refused, with advice that works", () => {
+  const stored = '{"l":[1234567890123456789,1234567890123456790]}';
+  assert.throws(() => saved(stored, ({ l }) => l.shift()), { reason: "UNCLEAR_EDIT", message: /`JSON\.rawJSON`/ });
+  const keepLong = (_: string, value: unknown, context?: { source: string }) =>
+    typeof value === "number" && String(value) !== context?.source ? (JSON as Any).rawJSON(context?.source) : value;
+  const exact: Codec<Any> = {
+    contentType: "application/json",
+    encode: (value) => text.encode(JSON.stringify(value)),
+    decode: (bytes) => JSON.parse(text.decode(bytes), keepLong),
+  };
+  assert.equal(
+    saved(stored, ({ l }) => l.shift(), exact),
+    '{"l":[1234567890123456790]}',
+  );
+  assert.equal(
+    saved(stored, ({ l }) => l.pop(), exact),
+    '{"l":[1234567890123456789]}',
   );
 });
 
