@@ -10,7 +10,6 @@ import (
 	"bytes"
 	"reflect"
 	"slices"
-	"strings"
 	"unsafe"
 )
 
@@ -123,11 +122,7 @@ func (m merger) mergeStruct(target, fresh reflect.Value, at place, l layout) {
 	for _, field := range shape.fields {
 		held := target.FieldByIndex(field.Index)
 		held.Set(before.FieldByIndex(field.Index))
-		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		if name == "" {
-			name = field.Name
-		}
-		m.merge(held, fresh.FieldByIndex(field.Index), place{holder: held, name: field.Name, isInItem: at.isInItem}, l.field(name))
+		m.merge(held, fresh.FieldByIndex(field.Index), place{holder: held, name: field.Name, isInItem: at.isInItem}, l.field(jsonName(field)))
 	}
 	m.tracer.onStruct(at, before, target)
 }
@@ -139,8 +134,8 @@ func (m merger) mergeSlice(target, fresh reflect.Value, at place, l layout) {
 		return
 	}
 	pairs := pairItems(itemsOf(before), itemsOf(fresh), isDeepEqual, encodedItem, l)
-	pairs.pairByPosition()
-	earlier, staysInPlace := before, before.Len() == fresh.Len()
+	detached := m.pairChanged(&pairs, before, fresh)
+	earlier, staysInPlace := before, before.Len() == fresh.Len() && len(detached) == 0
 	for index, source := range pairs.sources {
 		// A pointer to a struct in the slice must not come to mean another item.
 		staysInPlace = staysInPlace && (source == index || target.Type().Elem().Kind() != reflect.Struct)
@@ -161,7 +156,27 @@ func (m merger) mergeSlice(target, fresh reflect.Value, at place, l layout) {
 			m.merge(item, fresh.Index(index), at.item(item), l.items())
 		}
 	}
-	m.tracer.onSlice(at, before, target)
+	m.tracer.onSlice(at, before, target, detached)
+}
+
+// pairChanged pairs the open items by position, unless an object there may be another writer's new one. It returns the
+// earlier items that it has left out, although they may only have been changed.
+func (m merger) pairChanged(pairs *itemPairs, before, fresh reflect.Value) (detached []reflect.Value) {
+	if len(pairs.openAfter) == 0 {
+		return nil
+	}
+	for rank, source := range pairs.openBefore {
+		item := before.Index(source)
+		old := encodedItem(item)
+		// A merge that discards the program's changes brings in no other writer's item.
+		isInDoubt := old.isObject() && !m.tracer.discards
+		if rank < len(pairs.openAfter) && (!isInDoubt || isSameItem(old, encodedItem(fresh.Index(pairs.openAfter[rank])))) {
+			pairs.sources[pairs.openAfter[rank]] = source
+		} else if isInDoubt {
+			detached = append(detached, shallowCopy(item))
+		}
+	}
+	return detached
 }
 
 func itemsOf(slice reflect.Value) []reflect.Value {

@@ -101,6 +101,17 @@ func (p *itemPairs) pairByUniqueField(before, after []jsonText) {
 	p.closePaired(isPaired)
 }
 
+// isSameItem says that two objects have the same "id", or that the later has all the values of the earlier but its flags.
+func isSameItem(before, after jsonText) bool {
+	if id := before.field("id"); !id.isNothing() {
+		return id == after.field("id")
+	}
+	values := valuesByName(after.members())
+	return !slices.ContainsFunc(before.members(), func(member jsonMember) bool {
+		return member.value != "true" && member.value != "false" && member.value != values[member.name]
+	})
+}
+
 // fieldOwners gives for each name and value the one item that has it, or unpaired if several do.
 func fieldOwners(items []jsonText, indices []int) map[jsonMember]int {
 	owners := map[jsonMember]int{}

@@ -168,3 +168,37 @@ func TestEditUndoesWhatCannotBeToldFromAStaleCopy(t *testing.T) {
 	must(t, d.Edit(func(value *settings) { value.Dark = false }))
 	expect(t, `{"Dark":false}`)(nextSave(d))
 }
+
+func TestAChangeToAKeptItemThatMayHaveBeenReplacedIsRefused(t *testing.T) {
+	type row struct {
+		Name string
+		Qty  int
+	}
+	refusesKeptItem(t, func(value object) func() {
+		milk := value["Rows"].([]any)[0].(object)
+		return func() { milk["Qty"] = 5 }
+	})
+	refusesKeptItem(t, func(value struct{ Rows []*row }) func() {
+		milk := value.Rows[0]
+		return func() { milk.Qty = 5 }
+	})
+	refusesKeptItem(t, func(value struct{ Rows []row }) func() {
+		milk := &value.Rows[0]
+		return func() { milk.Qty = 5 }
+	})
+}
+
+// refusesKeptItem takes a function that keeps the first row, and returns a change of that.
+func refusesKeptItem[T any](t *testing.T, keep func(T) func()) {
+	t.Helper()
+	const jam = `{"Rows":[{"Name":"jam","Qty":1}]}`
+	d := shown[T](t, `{"Rows":[{"Name":"milk","Qty":1}]}`)
+	d.layout = layout{}
+	change := keep(d.Value)
+	savedAs(t, d, jam)
+	expect(t, jam)(nextSave(d))
+	change()
+	expect(t, "STALE_VALUE")(nextSave(d))
+	must(t, d.show(newBase(nil, []byte(jam)), true))
+	expect(t, jam)(nextSave(d))
+}

@@ -18,6 +18,9 @@ func (d *doubts) patch(stored, seen, edited jsonText, l layout, path treePath) (
 	if edited == null && seen.isArray() && l.isList() {
 		edited = "[]" // A nil slice has lost its members, and is still a list.
 	}
+	if edited == null && seen.isObject() && stored.isObject() && isMapAt(d.root, path) {
+		edited = "{}" // So has a nil map. A null would also remove the members that other writers add.
+	}
 	switch {
 	case seen == edited:
 		return stored, nil
@@ -94,7 +97,10 @@ func valuesByName(members []jsonMember) map[string]jsonText {
 
 func (d *doubts) patchArray(stored, seen, edited []jsonText, l layout, path treePath) (jsonText, error) {
 	pairs := pairItems(seen, edited, func(one, other jsonText) bool { return one == other }, func(item jsonText) jsonText { return item }, l)
+	guessed, isAligned := slices.Clone(pairs.openAfter), slices.Equal(pairs.openBefore, pairs.openAfter)
 	pairs.pairByUniqueField(seen, edited)
+	guessed = slices.DeleteFunc(guessed, func(index int) bool { return pairs.sources[index] == unpaired })
+	isInPlace := isAligned && !slices.ContainsFunc(guessed, func(index int) bool { return pairs.sources[index] != index })
 	if slices.Equal(pairs.openBefore, pairs.openAfter) {
 		pairs.pairByPosition()
 	}
@@ -112,6 +118,12 @@ func (d *doubts) patchArray(stored, seen, edited []jsonText, l layout, path tree
 	isAltered := func(index int) bool {
 		return origins[index] != unpaired && seen[index].isContainer() && stored[origins[index]].canonical() != seen[index].canonical()
 	}
+	// A new user may have the role of a removed one, and must not get what the type lacks of that one.
+	mayInherit := func(index int) bool {
+		source := pairs.sources[index]
+		return origins[source] != unpaired && hasHiddenPart(stored[origins[source]], seen[source]) && !isSameItem(seen[source], edited[index])
+	}
+	isClear = isClear && (isInPlace || !slices.ContainsFunc(guessed, mayInherit))
 	if !isClear || removesTwin(stored, seen, pairs.sources, origins) || mayBeChanged && slices.ContainsFunc(pairs.openBefore, isAltered) {
 		return absent, refused("UNCLEAR_EDIT", fmt.Sprintf(
 			"it is unclear which stored items of %s were changed; save one change at a time, or declare the array with byId", path))
@@ -141,6 +153,17 @@ func (d *doubts) patchArray(stored, seen, edited []jsonText, l layout, path tree
 		}
 	}
 	return arrange(unseen, items, places, isInOrder), nil
+}
+
+// hasHiddenPart says that the type has left out a member or an item, at any depth.
+func hasHiddenPart(stored, seen jsonText) bool {
+	if stored.isArray() {
+		return !slices.EqualFunc(stored.items(), seen.items(), func(one, other jsonText) bool { return !hasHiddenPart(one, other) })
+	}
+	shown := valuesByName(seen.members())
+	return slices.ContainsFunc(stored.members(), func(member jsonMember) bool {
+		return shown[member.name] == absent || hasHiddenPart(member.value, shown[member.name])
+	})
 }
 
 // removesTwin says that a removed item looks like a kept one to the type, although they are stored differently.

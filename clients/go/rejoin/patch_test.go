@@ -39,6 +39,8 @@ func TestAPatchChangesOnlyWhatWasEdited(t *testing.T) {
 		"one of two alike":      {"", `[{"t":"a","u":1},{"t":"a","u":2}]`, `[{"t":"a"},{"t":"a"}]`, `[{"t":"b"},{"t":"a"}]`, `[{"t":"b","u":1},{"t":"a","u":2}]`},
 		"removal of such a one": {"", `[{"t":"a","u":1},{"t":"a","u":2}]`, `[{"t":"a"},{"t":"a"}]`, `[{"t":"a"}]`, "UNCLEAR_EDIT"},
 		"move and change":       {"", log, logSeen, `[{"t":"b","d":1},{"t":"a","d":1}]`, `[{"t":"b","u":2,"d":1},{"t":"a","u":1,"d":1}]`},
+		"one shared value":      {"", `[{"n":"a","r":1,"u":1},{"n":"b","r":2,"u":2}]`, `[{"n":"a","r":1},{"n":"b","r":2}]`, `[{"n":"b","r":2},{"n":"c","r":1}]`, "UNCLEAR_EDIT"},
+		"the same, none hidden": {"", `[{"n":"a","r":1.0},{"n":"b","r":2}]`, `[{"n":"a","r":1},{"n":"b","r":2}]`, `[{"n":"b","r":2},{"n":"c","r":1}]`, `[{"n":"b","r":2},{"n":"c","r":1.0}]`},
 		"filtered":              {"", `[1,"x",2]`, `[1,2]`, `[2,3]`, `["x",2,3]`},
 		"rewritten":             {"", `["A","B"]`, `["a","b"]`, `["b"]`, `["B"]`},
 		"sorted 64-bit ids":     {set, `[9007199254740993,9007199254740992]`, `[9007199254740992,9007199254740993]`, `[9007199254740993]`, `[9007199254740993]`},
@@ -234,5 +236,34 @@ func TestGuessesAreReadBack(t *testing.T) {
 		c.edit(&values[0])
 		edited, _ := encodeDocument(&values[0])
 		expect(t, string(c.wanted))(withChanges[retrying](c.stored, textOf(seen[0]), textOf(edited), layout{}))
+	}
+}
+
+func TestANilMapLosesOnlyItsMembers(t *testing.T) {
+	type Counts struct {
+		M map[string]int `json:"m"`
+	}
+	type document struct {
+		Counts
+		Rows    []*Counts
+		Nested  map[string]map[string]int
+		Pointer *Counts
+		Any     any
+	}
+	rowsByID := parseLayout(`{"fields":{"Rows":{"by":"id"}}}`)
+	for _, c := range []struct {
+		stored, wanted jsonText
+		edit           func(*document)
+	}{
+		{`{"m":{"a":1}}`, `{"m":{}}`, func(d *document) { d.M = nil }},
+		{`{"Rows":[{"m":{"a":1}}]}`, `{"Rows":[{"m":{}}]}`, func(d *document) { d.Rows[0].M = nil }},
+		{`{"Nested":{"x":{"a":1}}}`, `{"Nested":{"x":{}}}`, func(d *document) { d.Nested["x"] = nil }},
+		{`{"Pointer":{"m":{"a":1}}}`, `{"Pointer":null}`, func(d *document) { d.Pointer = nil }},
+		{`{"Any":{"a":1}}`, `{"Any":null}`, func(d *document) { d.Any = nil }},
+	} {
+		values, seen, _ := readAs[document]([][]byte{[]byte(c.stored)})
+		c.edit(&values[0])
+		edited, _ := encodeDocument(&values[0])
+		expect(t, string(c.wanted))(withChanges[document](c.stored, textOf(seen[0]), textOf(edited), rowsByID))
 	}
 }

@@ -16,13 +16,15 @@ type treePath []any
 
 // doubts collects what a patch was not sure of.
 type doubts struct {
+	// The application's type.
+	root    reflect.Type
 	guesses []treePath
 	wrong   map[string]bool
 }
 
 // withChanges returns the "to" of a save whose "from" is stored. It fails with UNCLEAR_EDIT.
 func withChanges[T any](stored, seen, edited jsonText, l layout) (jsonText, error) {
-	d := &doubts{wrong: map[string]bool{}}
+	d := &doubts{root: reflect.TypeFor[T](), wrong: map[string]bool{}}
 	for {
 		d.guesses = nil
 		to, err := d.patch(stored, seen, edited, l, nil)

@@ -55,8 +55,30 @@ type version struct {
 	value reflect.Value
 	// The items that a slice had when it was replaced.
 	items reflect.Value
+	// Those of them that have left the document, although another writer may only have changed them.
+	detached []detachedItem
 	// The program has saved a change of the slice since.
 	isSuperseded bool
+}
+
+type detachedItem struct {
+	item    reflect.Value
+	content jsonText
+}
+
+func watched(items []reflect.Value) (detached []detachedItem) {
+	for _, item := range items {
+		// A write to a struct shows in the replaced slice.
+		if item.Kind() != reflect.Struct {
+			detached = append(detached, detachedItem{item, encodedItem(item)})
+		}
+	}
+	return detached
+}
+
+// isLostFrom holds if the program has changed the item, and has not put it back into the slice.
+func (d detachedItem) isLostFrom(slice reflect.Value) bool {
+	return encodedItem(d.item) != d.content && !slices.ContainsFunc(itemsOf(slice), func(item reflect.Value) bool { return isSame(item, d.item) })
 }
 
 type traces map[placeID]*trace
@@ -82,6 +104,7 @@ func (all traces) onSaved() {
 		for index := range t.earlier {
 			old := &t.earlier[index]
 			if !isStruct(now) {
+				old.detached = slices.DeleteFunc(old.detached, func(d detachedItem) bool { return encodedItem(d.item) != d.content })
 				old.isSuperseded = old.isSuperseded || !isSame(now, t.shown)
 				continue
 			}
@@ -130,9 +153,11 @@ func (t *trace) isStaleStruct(now, old reflect.Value) bool {
 	return isUndone && (isThisItem || !t.at.isInItem)
 }
 
-// isStaleSlice holds if the replaced slice is back, or was written to, or if append has made the present one from it.
+// isStaleSlice holds if the replaced slice is back, or it or a detached item was written to,
+// or if append has made the present one from it.
 func (t *trace) isStaleSlice(now reflect.Value, old version) bool {
-	if liesIn(now, old.value) || !startsWith(old.value, old.items) {
+	if liesIn(now, old.value) || !startsWith(old.value, old.items) ||
+		slices.ContainsFunc(old.detached, func(item detachedItem) bool { return item.isLostFrom(now) }) {
 		return true
 	}
 	if old.isSuperseded || t.at.isInItem || liesIn(now, t.shown) || now.Len() <= old.value.Cap() || !startsWith(now, old.value) {
@@ -170,9 +195,9 @@ func (t *tracer) onStruct(at place, before, now reflect.Value) {
 	found.shown = shallowCopy(now)
 }
 
-func (t *tracer) onSlice(at place, before, now reflect.Value) {
+func (t *tracer) onSlice(at place, before, now reflect.Value, detached []reflect.Value) {
 	found := t.visit(at, now.Type(), !isSame(before, now), func() version {
-		return version{value: before, items: cloneSlice(before), isSuperseded: t.discards}
+		return version{value: before, items: cloneSlice(before), detached: watched(detached), isSuperseded: t.discards}
 	})
 	if found == nil {
 		return
@@ -181,6 +206,9 @@ func (t *tracer) onSlice(at place, before, now reflect.Value) {
 	if t.discards {
 		for index, old := range found.earlier {
 			found.earlier[index].items = cloneSlice(old.value)
+			for at, detached := range old.detached {
+				old.detached[at].content = encodedItem(detached.item)
+			}
 		}
 	}
 }

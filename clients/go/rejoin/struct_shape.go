@@ -6,6 +6,7 @@ import (
 	"encoding"
 	"encoding/json"
 	"reflect"
+	"strings"
 	"sync"
 )
 
@@ -51,4 +52,38 @@ func (s *structShape) isOpaque() bool {
 // isStruct holds for a struct that is not opaque.
 func isStruct(value reflect.Value) bool {
 	return value.Kind() == reflect.Struct && !shapeOf(value.Type()).isOpaque()
+}
+
+// jsonName is the name of a field's member in a document.
+func jsonName(field reflect.StructField) string {
+	if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "" {
+		return name
+	}
+	return field.Name
+}
+
+// isMapAt says that a type declares a map at this path. JSON has the same null for a nil map and a nil pointer.
+func isMapAt(declared reflect.Type, path treePath) bool {
+	if declared == nil {
+		return false
+	}
+	if len(path) == 0 {
+		return declared.Kind() == reflect.Map
+	}
+	switch declared.Kind() {
+	case reflect.Pointer:
+		return isMapAt(declared.Elem(), path)
+	case reflect.Map, reflect.Slice, reflect.Array:
+		return isMapAt(declared.Elem(), path[1:])
+	case reflect.Struct:
+		var found reflect.StructField
+		for _, field := range reflect.VisibleFields(declared) {
+			// An outer field hides an embedded one of the same name.
+			if field.IsExported() && jsonName(field) == path[0] && (found.Type == nil || len(field.Index) < len(found.Index)) {
+				found = field
+			}
+		}
+		return isMapAt(found.Type, path[1:])
+	}
+	return false
 }
