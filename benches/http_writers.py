@@ -1,4 +1,4 @@
-"""Writers that increment counters and save documents over HTTP, each with a connection of its own.
+"""Writers that put values, increment counters and save documents over HTTP, each with a connection of its own.
 
 Invariant: a write whose reply is not the expected value ends the benchmark.
 """
@@ -32,13 +32,30 @@ class Key:
 
     def apply(self, operation: object, expected: object, context: str = "") -> str:
         """Returns the context of the new value."""
-        headers = {"Idempotency-Key": uuid.uuid4().hex} | ({"Rejoin-Context": context} if context else {})
+        # The clients' kind of id, which does not make the write guarded.
+        headers = {"Idempotency-Key": f"auto:{uuid.uuid4().hex}"} | ({"Rejoin-Context": context} if context else {})
         self.connection.request("PATCH", self.path, encode(operation), headers)
         response = self.connection.getresponse()
         body = response.read()
         if response.status != http.client.OK or json.loads(body) != expected:
             raise SystemExit(f"{self.path} gave a wrong answer: {response.status} {body[:300]!r}")
         return response.headers["Rejoin-Context"]
+
+
+class Lease:
+    """Replaces a value of 100 bytes, each time on the condition that nobody else has."""
+
+    def __init__(self, key: Key) -> None:
+        self.key = key
+        self.condition = {"If-None-Match": "*"}
+
+    def write(self) -> None:
+        self.key.connection.request("PUT", self.key.path, uuid.uuid4().hex.ljust(100), self.condition)
+        response = self.key.connection.getresponse()
+        body = response.read()
+        if response.status != http.client.OK:
+            raise SystemExit(f"{self.key.path} gave a wrong answer: {response.status} {body[:300]!r}")
+        self.condition = {"If-Match": response.headers["ETag"]}
 
 
 class Counter:
@@ -80,10 +97,10 @@ def create_documents(cluster: Cluster, fields: int, keys: int, options: str = ""
         return list(pool.map(lambda number: Document(Key(cluster, bucket, number), fields), range(keys)))
 
 
-def write_round(cluster: Cluster, targets: Sequence[Counter | Document]) -> tuple[float, float]:
+def write_round(cluster: Cluster, targets: Sequence[Counter | Document | Lease]) -> tuple[float, float]:
     """The servers' CPU time for a write, and its mean latency, in microseconds."""
 
-    def write(target: Counter | Document) -> int:
+    def write(target: Counter | Document | Lease) -> int:
         target.key.connection.close()  # The node may have closed it as idle.
         writes = 0
         while time.monotonic() < end:

@@ -6,8 +6,10 @@ use rejoin_core::bucket::{Ack, Binding, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
+use rejoin_core::causality::ordinals::VoteOrder;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::put::tokens::offer::{Offer, RefusalCause};
+use rejoin_core::coordinator::put::votes::exchange::{Promise, VoteAnswer, VoteAsk, VoteRequest};
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
     PutError, PutReply, PutRequest, Resolved, Ttl, WriteOptions,
@@ -25,10 +27,13 @@ use rejoin_core::repair::hash_tree::Tree;
 use rejoin_core::repair::inquiry::{RecordCopy, TreeAnswer, TreeQuery, TreeRefusal};
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange, Listed, ListedKey};
 use rejoin_core::replica::record::{MergeLogEntry, Provenance, fingerprint};
+use rejoin_core::replica::store::Coordinated;
+use rejoin_core::replica::votes::proposal::{BallotNumber, ProposedWrite};
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_wire::peer::encode;
+use std::sync::Arc;
 
 const REQUEST_ID: RequestId = RequestId { life: 7, count: 9 };
 
@@ -211,6 +216,25 @@ pub fn messages() -> Vec<Message> {
         },
         ..PutRequest::new(key("k"), context(), version())
     };
+    let vote = |ask| Message::Vote {
+        request_id,
+        key: key("k"),
+        placement_version,
+        request: Box::new(VoteRequest {
+            ballot: BallotNumber::default(),
+            ask,
+        }),
+    };
+    let proposal = Arc::new(ProposedWrite {
+        order: VoteOrder::GLOBAL,
+        written: Coordinated {
+            dot: replaced().dot,
+            object: object(),
+            replaced: vec![replaced()],
+        },
+        requests: Vec::new(),
+        claims: Bytes::new(),
+    });
     let reply = PutReply {
         changed: None,
         view: None,
@@ -283,6 +307,22 @@ pub fn messages() -> Vec<Message> {
         Message::OfferReply {
             request_id,
             refusal: Some(Box::new(RefusalCause::Outdated.into())),
+        },
+        vote(VoteAsk::Prepare {
+            known: Some(object().clock_hash()),
+            tokens: Vec::new(),
+        }),
+        vote(VoteAsk::Accept {
+            proposal: Arc::clone(&proposal),
+            is_new: true,
+        }),
+        Message::VoteReply {
+            request_id,
+            outcome: Ok(Box::new(VoteAnswer::Promised(Promise {
+                object: object(),
+                accepted: Some((BallotNumber::default(), proposal)),
+                ..Promise::default()
+            }))),
         },
         Message::WriteReply {
             request_id,

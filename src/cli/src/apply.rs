@@ -17,6 +17,7 @@ use crate::output::{BytesView, Format, ValueView};
 use crate::retry::retrying;
 use bytes::Bytes;
 use rejoin_core::escape::{escape, one_line};
+use rejoin_wire::key_value::automatic_request_id;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 use std::fmt::{self, Display, Formatter};
@@ -82,9 +83,8 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Printable, so that the user can pass it to a retry.
 pub fn random_id() -> Bytes {
-    hex::encode(rand::random::<[u8; 16]>()).into()
+    automatic_request_id(rand::random())
 }
 
 async fn send(

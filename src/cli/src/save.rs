@@ -9,6 +9,7 @@ use bytes::Bytes;
 use rejoin_client::save::{SaveBase, as_put_reply};
 use rejoin_core::limits::edits::SAVE_BASE_BYTES_MAX;
 use rejoin_system::by_name::ByName;
+use rejoin_wire::key_value::automatic_request_id;
 use rejoin_wire::proto::v1 as proto;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -85,7 +86,8 @@ pub async fn put_or_save(
             let digest = Sha256::new()
                 .chain_update(&save.context)
                 .chain_update(&save.operation);
-            save.request_id = digest.finalize().to_vec().into();
+            let half = digest.finalize()[..16].try_into().expect("16 bytes");
+            save.request_id = automatic_request_id(u128::from_be_bytes(half));
         }
         let reply = connection.kv().apply(connection.request(save)).await;
         return Ok(as_put_reply(connection.shown(reply)?));

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, CLIENT_REQUESTS_PER_NODE_MAX};
+use rejoin_wire::key_value::automatic_request_id;
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -93,7 +94,7 @@ impl<V> Apply<V> {
             bucket: bucket.name.clone(),
             key: Bytes::copy_from_slice(key),
             operation,
-            request_id: Bytes::copy_from_slice(&rand::random::<u128>().to_be_bytes()),
+            request_id: automatic_request_id(rand::random()),
             ..proto::ApplyRequest::default()
         };
         Self {

@@ -4,6 +4,7 @@
 
 use crate::value::Read;
 use bytes::Bytes;
+use rejoin_wire::key_value::automatic_request_id;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 
@@ -21,7 +22,7 @@ impl SaveBase {
         Self {
             context,
             documents,
-            request_id: Bytes::copy_from_slice(&rand::random::<u128>().to_be_bytes()),
+            request_id: automatic_request_id(rand::random()),
         }
     }
 

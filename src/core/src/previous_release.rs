@@ -29,6 +29,11 @@ impl PreviousRelease {
         self.is_present
     }
 
+    /// Whether guarded writes go without a vote, in which such a node could take no part. They then read R replicas instead.
+    pub fn has_no_votes(self) -> bool {
+        self.is_present
+    }
+
     /// Whether a validator that has declared `writes` or `outcomes` still has that level, instead of `stored`. Otherwise a write's
     /// verdict would depend on the release of its coordinator.
     pub fn keeps_validator_levels(self) -> bool {

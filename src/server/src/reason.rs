@@ -86,7 +86,7 @@ reasons! {
         OutcomeUnknown = "OUTCOME_UNKNOWN", [DeadlineExceeded], [Unknown], Elsewhere, "The write began, but too few replicas acknowledged it in time.", "Get the key, and write again if your value is missing.";
         NotStored = "NOT_STORED", [Unavailable], [NotStored], Elsewhere, "The write could not begin, usually because too few replicas are reachable, or because its deadline passed while it waited at the node.", "Retry, or lower `w` or `pw`.";
         TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], Elsewhere, "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
-        TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], Elsewhere, "Fewer than PR primaries answered a read.", "Retry, or lower `pr`.";
+        TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], Elsewhere, "Fewer than PR primaries answered a read, or no majority of them can take a [guarded write](conditions.md#the-guarantee).", "Retry. For a read, you can lower `pr`.";
         NoWholeReplica = "NO_WHOLE_REPLICA", [Unavailable], [NotStored], "No owner with the whole partition answered, so keys may exist that cannot be seen.", "Start the nodes that are down, or wait for their refill. A get, scan or listing can set `allow_partial`.";
         FirstPrimaryUnreachable = "FIRST_PRIMARY_UNREACHABLE", [Unavailable], [NotStored], "The write requires the key's first primary, which is unreachable.", "Retry when it is back, or let another node coordinate.";
         Deadline = "DEADLINE", [DeadlineExceeded], [NotStored, Unknown], "The deadline passed.", "Allow more time. Retry according to the outcome.";

@@ -96,6 +96,10 @@ fn hashed_part(message: &Message) -> Vec<u8> {
         Message::ReadReply { .. } | Message::ReadMatch { .. } => bytes.push(2),
         Message::OfferReply { refusal, .. } => bytes.push(u8::from(refusal.is_some())),
         Message::WriteReply { outcome, .. } => bytes.push(3 + u8::from(outcome.is_ok())),
+        Message::Vote { request, .. } => bytes.extend(request.encode()),
+        Message::VoteReply { outcome, .. } => {
+            bytes.extend(outcome.iter().flat_map(|it| it.encode()))
+        }
         Message::Forward { .. } => bytes.push(5),
         Message::ForwardReply { outcome, .. } => bytes.push(6 + u8::from(outcome.is_ok())),
         Message::Repair { ask, .. } => bytes.extend(ask.size_bytes().to_be_bytes()),

@@ -21,6 +21,9 @@ use rejoin_core::limits::writes::REQUEST_ID_BYTES_MAX;
 use rejoin_core::names::{BucketName, Key, NameError};
 use rejoin_core::owned_bytes::OwnedBytes;
 
+/// Begins the request ids that clients add by themselves. Otherwise every operation and save would need a majority.
+const AUTOMATIC_ID_PREFIX: &str = "auto:";
+
 /// Why a client's request was refused before anything was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestDecodeError {
@@ -87,6 +90,9 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
             kind: WriteKind::Version,
             condition: decode_condition(request.condition)?,
             request_id: decode_request_id(&request.request_id)?,
+            is_id_automatic: request
+                .request_id
+                .starts_with(AUTOMATIC_ID_PREFIX.as_bytes()),
             token: decode_token(&request.write_token, request.is_sole_attempt)?,
             ..WriteTerms::default()
         },
@@ -163,6 +169,11 @@ pub(crate) fn encode_condition(condition: Option<WriteCondition>) -> proto::Cond
         Some(WriteCondition::IfContext) => proto::Condition::IfContext,
         Some(WriteCondition::IfPresent) => proto::Condition::IfPresent,
     }
+}
+
+/// A request id that a client makes up from a number. It is printable, so that a user can pass it to a retry.
+pub fn automatic_request_id(unique: u128) -> Bytes {
+    format!("{AUTOMATIC_ID_PREFIX}{unique:032x}").into()
 }
 
 /// A copy, so that it does not keep the buffer that it came in.

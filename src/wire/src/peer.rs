@@ -21,6 +21,7 @@ use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::coordinator::put::tokens::offer::{Offer, OfferRefusal};
+use rejoin_core::coordinator::put::votes::exchange::{VoteAnswer, VoteRequest};
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{
     PutError, PutReply, PutRequest, Ttl, TtlError, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
@@ -107,6 +108,21 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
         Body::OfferReply(reply) => Ok(Message::OfferReply {
             request_id,
             refusal: decode_refusal(reply)?,
+        }),
+        Body::Vote(vote) => Ok(Message::Vote {
+            request_id,
+            key: decode_key(vote.key)?,
+            placement_version: vote.placement_version,
+            request: Box::new(VoteRequest::decode(OwnedBytes::from(vote.request).into())?),
+        }),
+        Body::VoteReply(reply) => Ok(Message::VoteReply {
+            request_id,
+            outcome: match reply.failure {
+                Some(failure) => Err(decode_failure(failure)),
+                None => Ok(Box::new(VoteAnswer::decode(
+                    OwnedBytes::from(reply.answer).into(),
+                )?)),
+            },
         }),
         Body::Forward(forward) => decode_forward(request_id, forward),
         Body::ForwardReply(reply) => decode_forward_reply(request_id, reply),
@@ -212,6 +228,23 @@ fn encode_body(message: &Message) -> Body {
         Message::OfferReply { refusal, .. } => {
             Body::OfferReply(refusal.as_deref().map(encode_refusal).unwrap_or_default())
         }
+        Message::Vote {
+            key,
+            placement_version,
+            request,
+            ..
+        } => Body::Vote(proto::Vote {
+            key: Some(encode_key(key)),
+            placement_version: *placement_version,
+            request: request.encode(),
+        }),
+        Message::VoteReply { outcome, .. } => Body::VoteReply(proto::VoteReply {
+            answer: outcome
+                .as_deref()
+                .map(VoteAnswer::encode)
+                .unwrap_or_default(),
+            failure: outcome.as_ref().err().map(encode_failure),
+        }),
         Message::WriteReply { outcome, .. } => Body::WriteReply(proto::WriteReply {
             failure: outcome.as_ref().err().map(encode_failure),
         }),
@@ -435,6 +468,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         is_operation: request.terms.kind == WriteKind::Operation,
         condition: encode_condition(request.terms.condition).into(),
         request_id: request.terms.request_id.clone(),
+        is_id_automatic: request.terms.is_id_automatic,
         omits_view: request.terms.omits_view,
         caller: request.terms.caller.as_deref().map(str::to_owned),
         is_admin: request.terms.is_admin,
@@ -496,6 +530,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             },
             condition: decode_condition(forward.condition)?,
             request_id: decode_request_id(&forward.request_id)?,
+            is_id_automatic: forward.is_id_automatic,
             token: decode_token(&forward.write_token, forward.is_sole_attempt)?,
             ..WriteTerms::default()
         },

@@ -77,8 +77,8 @@ async fn each_step_that_weakens_a_validator_warns() {
     for (line, warning) in [
         (restore.as_str(), "does not check restored records"),
         (
-            "bucket create c --n 3 --r 1 --validator rule@1.0.0",
-            "R + W does not exceed N",
+            "bucket create c --n 1 --type counter --exact --validator rule@1.0.0",
+            "not `exact`",
         ),
         ("plugin pause b", "without the resolver's checks"),
         (

@@ -123,8 +123,6 @@ async fn exactly_one_of_two_simultaneous_puts_if_absent_wins() {
         let put = async |node: usize, value: &str| {
             let asked = proto::PutRequest {
                 condition: proto::Condition::IfAbsent.into(),
-                // On a busy machine a node may be taken for down, and then a second coordinator would be allowed.
-                require_first_primary: true,
                 request_id: value.to_owned().into(),
                 ..putting("notes", &key, value)
             };
@@ -219,10 +217,10 @@ async fn a_condition_that_cannot_be_checked_stores_nothing() {
     harness.kill(third).await;
     let status = put_if_absent(&nodes[first], "value")
         .await
-        .expect_err("no R");
+        .expect_err("no majority");
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     let (reason, metadata) = error_info(&status);
-    assert_eq!(reason, "TOO_FEW_REPLICAS");
+    assert_eq!(reason, "TOO_FEW_PRIMARIES");
     assert_eq!(metadata["outcome"], "not-stored");
     let record = nodes[first].record("notes", "key").await;
     assert!(record.siblings.is_empty(), "nothing was stored");

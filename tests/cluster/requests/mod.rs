@@ -5,6 +5,7 @@ pub mod batches;
 pub mod conditions;
 pub mod empty_contexts;
 pub mod expiry;
+pub mod guarded_writes;
 pub mod omitted_values;
 pub mod quorums;
 pub mod warnings;

@@ -43,12 +43,6 @@ async fn setting_that_prevents_a_check_stops_no_write_and_status_names_the_remed
             "not `exact`",
         ),
         (
-            "b",
-            "--n 2 --r 1 --w 1 --validator kept",
-            "put b k 1",
-            "raise R or W",
-        ),
-        (
             "c",
             "--n 1 --validator newer",
             "put c k {}",

@@ -267,6 +267,7 @@ impl ScriptedCluster {
                 other => panic!("no condition {other}"),
             }),
             request_id: command.get("id").unwrap_or("").to_owned().into(),
+            is_id_automatic: command.get("id").is_some_and(|id| id.starts_with("auto:")),
             base: command.get("from").unwrap_or("").to_owned().into(),
             token: command.number("token").map(token),
             ..WriteTerms::default()

@@ -8,6 +8,7 @@ use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::listing::LiveKeys;
+use rejoin_core::coordinator::put::votes::exchange::{Promise, VoteAnswer, VoteAsk};
 use rejoin_core::coordinator::request::{GetError, GetReply, PutError, PutReply, Resolved};
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId};
@@ -85,6 +86,17 @@ impl Names {
             Ask::Review(write) => format!("the validator about a {}", write.action.name()),
             Ask::View(_) | Ask::Query { .. } => "the type for a view".to_owned(),
         }
+    }
+
+    fn promise(&self, promise: &Promise) -> String {
+        let mut text = "promised".to_owned();
+        if !promise.object.is_empty() {
+            text += &format!(", has {}", self.object(&promise.object));
+        }
+        if let Some((_, proposal)) = &promise.accepted {
+            text += &format!(", has accepted {}", self.object(&proposal.written.object));
+        }
+        text
     }
 
     fn inquiry(&self, ask: &TreeQuery) -> String {
@@ -182,6 +194,21 @@ impl Names {
             Message::OfferReply { refusal, .. } => match refusal {
                 None => "accepted".to_owned(),
                 Some(refusal) => format!("refused: {:?}", refusal.cause),
+            },
+            Message::Vote { key, request, .. } => match &request.ask {
+                VoteAsk::Prepare { .. } => format!("prepare {}", name(key)),
+                VoteAsk::Accept { proposal, .. } => {
+                    let object = self.object(&proposal.written.object);
+                    format!("propose {} {object}", name(key))
+                }
+                VoteAsk::Spend(_) => format!("spend a token of {}", name(key)),
+            },
+            Message::VoteReply { outcome, .. } => match outcome.as_deref() {
+                Ok(VoteAnswer::Promised(promise)) => self.promise(promise),
+                Ok(VoteAnswer::Agreed) => "agreed".to_owned(),
+                Ok(VoteAnswer::Outbid(_)) => "outbid".to_owned(),
+                Ok(VoteAnswer::Spent(_)) => "the token is spent".to_owned(),
+                Err(failure) => format!("failed: {failure}"),
             },
             Message::WriteReply { outcome, .. } => match outcome {
                 Ok(()) => "wrote".to_owned(),

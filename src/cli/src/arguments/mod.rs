@@ -259,7 +259,7 @@ pub struct PutArgs {
     /// The output of an earlier `get --json`, in place of --context. A bucket that merges edits saves what you have changed since.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["context", "replace", "if_absent", "if_present", "dry_run"])]
     pub from: Option<PathBuf>,
-    /// Store only if the key has no value. During a failure, two concurrent puts may both succeed, as siblings.
+    /// Store only if the key has no value. Of two concurrent puts, at most one succeeds.
     #[arg(long, conflicts_with_all = ["context", "replace", "if_context"])]
     pub if_absent: bool,
     /// Store only if --context or --replace covers all existing values.

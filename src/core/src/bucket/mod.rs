@@ -329,6 +329,14 @@ impl Properties {
         self.validator_level == ValidatorLevel::Writes
     }
 
+    /// Whether puts do leave siblings, which the same validator would refuse if it declared `stored`.
+    pub fn has_unguarded_siblings(&self) -> bool {
+        self.needs_previous()
+            && self.allows_siblings()
+            && !self.has_one_state()
+            && self.policy != Policy::LastWriteWins
+    }
+
     /// Whether nothing may be stored that the validator has not judged.
     pub fn guards_stored(&self) -> bool {
         self.checks_unseen() && self.validator_mode == ValidatorMode::Enforce
@@ -341,9 +349,9 @@ impl Properties {
         self.policy.resolver().filter(|_| is_needed)
     }
 
-    /// PW, raised where the R primaries that a validator hears must include one that has each acknowledged write.
+    /// PW. Without votes, it is raised so that the R primaries which a validator hears include one that has each acknowledged write.
     pub fn primaries_to_write(&self) -> u8 {
-        if self.guards_stored() {
+        if self.previous_release.has_no_votes() && self.guards_stored() {
             self.pw.max(self.w.min(self.n.saturating_sub(self.r) + 1))
         } else {
             self.pw
@@ -355,7 +363,7 @@ impl Properties {
         self.is_typed() && self.parses_puts
     }
 
-    /// Whether a write fails unless R primaries tell the key's previous value: the one exception to invariant 2 that a bucket can choose.
+    /// Whether its validator must see the key's previous value, which makes every write a guarded one.
     pub fn needs_previous(&self) -> bool {
         self.sees_writes() && self.validator_mode == ValidatorMode::Enforce
     }

@@ -14,6 +14,7 @@ pub mod lineage;
 pub mod marks;
 pub mod notes;
 pub mod object;
+pub mod ordinals;
 pub mod stamps;
 mod stand_in;
 pub mod trail;

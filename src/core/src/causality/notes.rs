@@ -43,6 +43,14 @@ impl Version {
         self.marks().contains(&HAS_CONTEXT)
     }
 
+    pub(super) fn forget_noted_context(&mut self) {
+        let is_note = |mark: &Dot| {
+            mark.actor.incarnation == RESERVED && mark.actor.epoch >> KIND_SHIFT == SEEN
+        };
+        self.marks_mut()
+            .retain(|mark| *mark != HAS_CONTEXT && !is_note(mark));
+    }
+
     /// Whether its noted context covers a dot.
     pub fn has_seen(&self, dot: Dot) -> bool {
         self.noted(name(SEEN, &[dot.actor]))

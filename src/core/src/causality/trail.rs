@@ -51,6 +51,20 @@ const NO_CHECKPOINT: u8 = 0;
 const CHECKPOINT: u8 = 1;
 const CHECKPOINT_WITH_ENTRY: u8 = 2;
 
+impl RequestTag {
+    pub fn encode(self, writer: &mut Writer) {
+        writer.fixed(self.id);
+        writer.number(u64::from(self.content));
+    }
+
+    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            id: reader.fixed()?,
+            content: reader.number_max("a receipt's hash", u32::MAX as usize)? as u32,
+        })
+    }
+}
+
 impl Trail {
     /// The form in which a version holds it: none if it is empty.
     pub fn shared(self) -> Option<Arc<Self>> {
@@ -88,8 +102,7 @@ impl Trail {
         }
         writer.number(self.receipts.len() as u64);
         for receipt in &self.receipts {
-            writer.fixed(receipt.tag.id);
-            writer.number(u64::from(receipt.tag.content));
+            receipt.tag.encode(writer);
             receipt.dot.encode(writer);
             writer.number(receipt.at_ms);
         }
@@ -116,10 +129,7 @@ impl Trail {
         trail.receipts.reserve_exact(receipts);
         for _ in 0..receipts {
             trail.receipts.push(Receipt {
-                tag: RequestTag {
-                    id: reader.fixed()?,
-                    content: reader.number_max("a receipt's hash", u32::MAX as usize)? as u32,
-                },
+                tag: RequestTag::decode(reader)?,
                 dot: Dot::decode(reader)?,
                 at_ms: reader.number()?,
             });

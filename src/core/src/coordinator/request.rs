@@ -84,6 +84,8 @@ pub struct WriteTerms {
     pub condition: Option<WriteCondition>,
     /// Makes a repetition harmless. Empty: none.
     pub request_id: Bytes,
+    /// A client library has made the id up, so its application does not count on it. Such an id guards nothing.
+    pub is_id_automatic: bool,
     /// The `from` of a save, whose `to` is the request's value: a document, or an array of siblings. Empty: none.
     pub base: Bytes,
     /// The `defaults` of a save: the paths in `to` that the writer's type has filled in. A repetition may lack them. Empty: none.
@@ -197,7 +199,7 @@ impl PutRequest {
     }
 
     /// Whether it must not be stored beside a write that it has not seen.
-    pub fn is_guarded(&self) -> bool {
+    pub fn is_exclusive(&self) -> bool {
         self.terms.condition.is_some() || self.terms.caller.is_some()
     }
 

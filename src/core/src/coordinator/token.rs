@@ -5,6 +5,7 @@
 //!
 //! Invariant: all attempts with one token have the same deciders.
 
+use crate::codec::{DecodeError, Reader, Writer};
 use crate::names::Key;
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -70,6 +71,20 @@ impl WriteToken {
             at_ms: self.at_ms,
             hash: xxh3_64_with_seed(key.bytes(), bucket) ^ self.nonce,
         }
+    }
+}
+
+impl TokenId {
+    pub fn encode(self, writer: &mut Writer) {
+        writer.number(self.at_ms);
+        writer.fixed(self.hash);
+    }
+
+    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            at_ms: reader.number()?,
+            hash: reader.fixed()?,
+        })
     }
 }
 

@@ -23,6 +23,7 @@ pub mod silences;
 pub mod tokens;
 pub mod transport;
 pub mod versions;
+pub mod votes;
 pub mod writes;
 pub mod zones;
 pub use guest::*;

@@ -63,6 +63,8 @@ pub struct Activity {
     pub cached_bytes: u64,
     /// Requests that wait for the disk now.
     pub disk_waiting: u64,
+    /// Guarded writes that this shard has accepted, and whose outcome it does not know yet.
+    pub proposals_open: u64,
     /// What the journals of change feeds take now.
     pub journal_bytes: u64,
     /// Partitions whose journals cannot be read now.

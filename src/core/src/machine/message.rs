@@ -9,6 +9,7 @@ use crate::bucket::Ack;
 use crate::causality::object::{ClockHash, Object};
 use crate::coordinator::feed::query::{FeedQuery, JournalAnswer};
 use crate::coordinator::put::tokens::offer::{Offer, OfferRefusal};
+use crate::coordinator::put::votes::exchange::{VoteAnswer, VoteRequest};
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
@@ -72,6 +73,18 @@ pub enum Message {
     WriteReply {
         request_id: RequestId,
         outcome: Result<(), ReplicaFailure>,
+    },
+    /// A step of the vote on a key's guarded writes.
+    Vote {
+        request_id: RequestId,
+        key: Key,
+        /// The precedence of the placement that the sender used to find the voters.
+        placement_version: u64,
+        request: Box<VoteRequest>,
+    },
+    VoteReply {
+        request_id: RequestId,
+        outcome: Result<Box<VoteAnswer>, ReplicaFailure>,
     },
     /// Coordinate this put; do not forward it. With `is_fallback`, a receiver that is not a primary coordinates as a fallback,
     /// and a sick one does not yield.
@@ -195,7 +208,8 @@ impl Message {
     /// The key of a request that is about one; none for a reply.
     pub fn key(&self) -> Option<&Key> {
         match self {
-            Self::Read { key, .. } | Self::Write { key, .. } => Some(key),
+            Self::Read { key, .. } | Self::Write { key, .. } | Self::Vote { key, .. } => Some(key),
+            Self::VoteReply { .. } => None,
             Self::Forward { request, .. } => Some(&request.key),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::List { .. } | Self::ListReply { .. } | Self::OfferReply { .. } => None,
@@ -217,6 +231,7 @@ impl Message {
             Self::Feed { request_id, .. } | Self::FeedReply { request_id, .. } => *request_id,
             Self::ReadMatch { request_id } | Self::FeedChanged { request_id, .. } => *request_id,
             Self::OfferReply { request_id, .. } => *request_id,
+            Self::Vote { request_id, .. } | Self::VoteReply { request_id, .. } => *request_id,
             Self::Ping { request_id } | Self::Pong { request_id, .. } => *request_id,
         }
     }
@@ -225,6 +240,7 @@ impl Message {
     pub fn client_work(&self) -> Option<ClientWork> {
         match self {
             Self::Read { .. } => Some(ClientWork::Read),
+            Self::Vote { request, .. } => request.is_prepare().then_some(ClientWork::Read),
             Self::Write { is_new: true, .. } | Self::Forward { .. } => Some(ClientWork::Write),
             _ => None,
         }
@@ -240,6 +256,7 @@ impl Message {
         match self {
             Self::ReadReply { outcome, .. } => outcome.is_err(),
             Self::WriteReply { outcome, .. } => outcome.is_err(),
+            Self::VoteReply { outcome, .. } => outcome.is_err(),
             Self::ListReply { outcome, .. } => outcome.is_err(),
             Self::ScanReply { outcome, .. } => outcome.is_err(),
             Self::FeedReply { outcome, .. } => outcome.is_err(),
@@ -264,6 +281,10 @@ impl Message {
                 standing: Standing::Asked,
             }),
             Self::Write { .. } => Some(Self::WriteReply {
+                request_id,
+                outcome: Err(failure),
+            }),
+            Self::Vote { .. } => Some(Self::VoteReply {
                 request_id,
                 outcome: Err(failure),
             }),
@@ -296,7 +317,7 @@ impl Message {
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::Repaired { .. } | Self::FeedReply { .. } | Self::FeedChanged { .. } => None,
             Self::ListReply { .. } | Self::ScanReply { .. } | Self::ReadMatch { .. } => None,
-            Self::OfferReply { .. } => None,
+            Self::OfferReply { .. } | Self::VoteReply { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } => None, // The next probe will tell.
         }
     }
@@ -314,6 +335,10 @@ impl Message {
                 request_id,
                 outcome: Err(overloaded),
                 standing: *standing,
+            }),
+            Self::VoteReply { .. } => Some(Self::VoteReply {
+                request_id,
+                outcome: Err(overloaded),
             }),
             Self::ScanReply { .. } => Some(Self::ScanReply {
                 request_id,
@@ -351,6 +376,11 @@ impl Message {
                 refusal: Some(refusal),
                 ..
             } => refusal.object.size_bytes(),
+            Self::Vote { request, .. } => request.size_bytes(),
+            Self::VoteReply {
+                outcome: Ok(answer),
+                ..
+            } => answer.size_bytes(),
             Self::Forward { request, .. } => request.version.size_bytes(),
             Self::ForwardReply {
                 outcome: Ok(reply), ..

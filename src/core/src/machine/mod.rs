@@ -18,4 +18,5 @@ mod probes;
 mod replica;
 mod requests;
 pub mod router;
+mod voter;
 mod watch_checks;

@@ -77,6 +77,7 @@ fn leave(cx: &mut ShardContext, taken: WaitingWork) -> DeferredWork {
 fn class_of(background: &Background, message: &Message) -> Option<ReadClass> {
     match message {
         Message::Read { .. } | Message::Write { is_new: true, .. } => Some(ReadClass::Client),
+        Message::Vote { request, .. } if request.is_prepare() => Some(ReadClass::Client),
         Message::Write { .. } => Some(ReadClass::Key),
         Message::WriteReply {
             request_id,

@@ -134,6 +134,38 @@ pub fn takes_write(
     call.check_writable(cx, key, is_new).is_ok()
 }
 
+/// Fails unless this node has a vote on a key.
+///
+/// After the loss of a disk it has none until it has caught up with every other owner. Until then, it may lack a write that only one
+/// of them has, and that was chosen with its earlier vote.
+pub fn check_voter(
+    cx: &ShardContext,
+    from: &NodeId,
+    key: &Key,
+    placement_version: u64,
+) -> Result<(), ReplicaFailure> {
+    let call = ReplicaCall::new(cx, from, None, placement_version);
+    call.check_readable(cx, key.bucket())?;
+    let standing = call.standing(cx, cx.view.partition_of(key), key.bucket());
+    let has_vote = matches!(standing, Standing::Asked | Standing::Behind)
+        && !cx
+            .view
+            .placement()
+            .open_refills()
+            .contains_key(cx.view.me());
+    has_vote.then_some(()).ok_or(ReplicaFailure::NotKept)
+}
+
+/// What a voter has of a key.
+pub fn read_as_voter(cx: &mut ShardContext, key: &Key) -> Result<Object, ReplicaFailure> {
+    let standing = if cx.is_behind(cx.view.partition_of(key)) {
+        Standing::Behind
+    } else {
+        Standing::Asked
+    };
+    ReplicaCall::new(cx, cx.view.me(), None, 0).read(cx, key, standing)
+}
+
 pub fn reply(cx: &mut ShardContext, to: NodeId, message: Message) {
     let is_own_shard = message.request_id().life == cx.store.incarnation().0;
     cx.outbox.send_to_shards(to, message, is_own_shard);
@@ -165,6 +197,13 @@ pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
             let partition = cx.view.partition_of(key);
             cx.store.probe_record(partition, key);
             if hint_for.is_some() || cx.is_behind(partition) {
+                cx.store.probe_hints(partition, key);
+            }
+        }
+        Message::Vote { key, .. } => {
+            let partition = cx.view.partition_of(key);
+            cx.store.probe_record(partition, key);
+            if cx.is_behind(partition) {
                 cx.store.probe_hints(partition, key);
             }
         }
@@ -537,6 +576,6 @@ fn has_never_kept(view: &ShardView, partition: PartitionId, properties: &Propert
         && !placement.was_primary(partition, properties.replicas(), view.me())
 }
 
-fn storage_failure(error: impl std::fmt::Display) -> ReplicaFailure {
+pub fn storage_failure(error: impl std::fmt::Display) -> ReplicaFailure {
     ReplicaFailure::Storage(error.to_string())
 }

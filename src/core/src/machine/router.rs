@@ -21,6 +21,7 @@ use super::message::{Message, ReplicaFailure};
 use super::probes;
 use super::replica;
 use super::requests::ClientRequests;
+use super::voter::Voter;
 use super::watch_checks::WatchChecks;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
@@ -60,6 +61,7 @@ pub struct Machine<S> {
 #[derive(Debug)]
 struct Router {
     requests: ClientRequests,
+    voter: Voter,
     background: Background,
     watch_checks: WatchChecks,
 }
@@ -75,6 +77,7 @@ impl<S: Storage> Machine<S> {
         Self {
             router: Router {
                 requests: ClientRequests::default(),
+                voter: Voter::default(),
                 background: Background::new(incarnation.0),
                 watch_checks: WatchChecks::default(),
             },
@@ -207,6 +210,7 @@ impl<S: Storage> Machine<S> {
                 .map(|(.., journal)| journal.bytes())
                 .sum(),
             journals_unreadable: self.cx.store.journals().unreadable_partitions() as u64,
+            proposals_open: self.cx.store.votes().accepted().len() as u64,
             disk_waiting: self.disk_waiting() as u64,
             blocking_reads: self.blocking_reads(),
             ..self.cx.activity
@@ -393,6 +397,7 @@ impl Router {
         let before = cx.health();
         cx.check_vitals(matches!(&event, Event::Read(job) if job.has_failed()));
         self.on_event(cx, event);
+        self.voter.follow_owners(cx);
         if cx.health() != before {
             cx.tell_new_health();
             let me = cx.view.me().clone();
@@ -418,10 +423,11 @@ impl Router {
         }
     }
 
-    /// Reads what the shard keeps in memory of its hints and journals, once.
+    /// Reads what the shard keeps in memory of its hints, journals and votes, once.
     fn load(&mut self, cx: &mut ShardContext) {
         self.background.hints.index(cx);
         cx.store.load_journals(cx.view.partitions());
+        cx.store.load_votes(cx.view.partitions(), cx.now.monotonic);
     }
 
     /// Tells watchers and waiting consumers of the records that have changed.
@@ -538,6 +544,8 @@ impl Router {
                 request_id,
                 outcome,
             } if hints.awaits(request_id) => hints.on_reply(cx, request_id, &from, outcome),
+            Message::Vote { .. } => self.voter.serve(cx, from, message),
+            Message::VoteReply { request_id, .. } if self.voter.on_synced(request_id) => {}
             Message::Feed { request_id, query } => {
                 feed_replica::serve(cx, from, request_id, &query)
             }
@@ -552,6 +560,7 @@ impl Router {
             | Message::FeedChanged { .. }
             | Message::WriteReply { .. }
             | Message::OfferReply { .. }
+            | Message::VoteReply { .. }
             | Message::ListReply { .. }
             | Message::ScanReply { .. }
             | Message::Forward { .. }
@@ -622,6 +631,8 @@ impl Router {
             } else if !self.requests.advance_queue(cx) && !self.advance_disk_queue(cx) {
                 self.background.catch_up(cx);
                 self.report_changes(cx);
+                cx.learn_stored_proposals();
+                self.requests.plan_vote_review(cx);
                 if !cx.outbox.has_loopback() {
                     return;
                 }

@@ -62,6 +62,8 @@ pub struct Transfers {
     moving: BTreeMap<PartitionId, Transfer>,
     /// Stages that an earlier process reached. This one reports them too, because another row of that process may replace theirs.
     inherited: Vec<(PartitionId, TransferStage)>,
+    /// Partitions that are released as soon as their votes are over.
+    closing: BTreeSet<PartitionId>,
 }
 
 /// What the machine knows of the cluster.
@@ -114,7 +116,14 @@ impl TransferView<'_> {
 
 impl Transfers {
     /// Updates the transfers for a new placement. True: earlier exchanges are obsolete.
-    pub fn on_placement(&mut self, view: TransferView<'_>) -> bool {
+    ///
+    /// `is_voting`: this node has accepted a proposal in a partition, and does not know its outcome. No transfer carries that.
+    pub fn on_placement(
+        &mut self,
+        view: TransferView<'_>,
+        is_voting: impl Fn(PartitionId) -> bool,
+    ) -> bool {
+        self.closing.clear();
         let (me, placement) = (view.me, view.placement);
         let is_other = self.change != Some(placement.change());
         if is_other {
@@ -166,7 +175,11 @@ impl Transfers {
             }
             if is_whole && transfer.stage == TransferStage::Copied && placement.is_copied(partition)
             {
-                transfer.enter(TransferStage::Releasing, view.jobs(partition));
+                if is_voting(partition) && view.counts.iter().any(|n| view.gives(partition, *n)) {
+                    self.closing.insert(partition);
+                } else {
+                    transfer.enter(TransferStage::Releasing, view.jobs(partition));
+                }
             }
         }
         is_other
@@ -179,6 +192,10 @@ impl Transfers {
             transfer.enter(transfer.stage, view.jobs(transfer.partition));
             transfer.running = 0;
         }
+    }
+
+    pub fn closing(&self) -> &BTreeSet<PartitionId> {
+        &self.closing
     }
 
     /// Pauses or resumes all transfers.
@@ -335,12 +352,15 @@ mod tests {
         progress.copied.insert(PartitionId(0));
         let placement = Placement::new(&change, [(me.clone(), progress)].into()).expect("a ring");
         let mut transfers = Transfers::default();
-        transfers.on_placement(TransferView {
-            me: &me,
-            placement: &placement,
-            counts: &[Replicas::spread(1)].into(),
-            share: ShardShare::ALL,
-        });
+        transfers.on_placement(
+            TransferView {
+                me: &me,
+                placement: &placement,
+                counts: &[Replicas::spread(1)].into(),
+                share: ShardShare::ALL,
+            },
+            |_| false,
+        );
         assert_eq!(
             transfers.take_reached(),
             [(PartitionId(0), TransferStage::Copied)]

@@ -121,6 +121,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             mut originals,
             further,
             keeps_expired,
+            order,
         } = write;
         let is_unmerge = !originals.is_empty();
         if let ReplicaRole::Hint(_) = place {
@@ -135,6 +136,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
         let size_before = record.object.size_bytes();
         let receipts = covered_receipts(&record.object, &context);
+        let ordinals = record.object.next_ordinals(order);
         record.object.discard(&context);
         self.retirements.keep_out(place, key, record);
         if !keeps_expired {
@@ -175,6 +177,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             trail.receipts.truncate(DOCUMENT_RECEIPTS_MAX);
         }
         version.trail = trail.shared();
+        version.note_ordinals(&ordinals);
         version.note_originals(actor, &originals);
         record.header = Some(actor);
         let part = |part| Version {
@@ -191,6 +194,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             if next.originals != originals {
                 (actor, originals) = (self.unnamed_actor(&record.object), next.originals);
             }
+            next.version.note_ordinals(&ordinals);
             next.version.note_originals(actor, &originals);
             let dot = record.object.event(actor, next.version);
             replaced.extend(next.merge.map(|merge| merge.into_entry(dot)));

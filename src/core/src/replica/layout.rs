@@ -19,6 +19,7 @@ const KIND_HINT: u8 = b'h';
 const KIND_CANDIDATE: u8 = b'x';
 const KIND_JOURNAL: u8 = b'j';
 const KIND_CHECKPOINT: u8 = b'c';
+const KIND_VOTE: u8 = b'v';
 /// A dot at the end of the storage key of a merge log entry.
 const DOT_BYTES: usize = 24;
 
@@ -64,7 +65,8 @@ fn place(kind: u8, partition: PartitionId, bucket: &BucketName, room: usize) -> 
 pub fn partition_prefix(stored: &[u8]) -> Option<(PartitionId, &[u8])> {
     let start = match *stored {
         [
-            KIND_OBJECT | KIND_RETAINED | KIND_CANDIDATE | KIND_JOURNAL | KIND_CHECKPOINT,
+            KIND_OBJECT | KIND_RETAINED | KIND_CANDIDATE | KIND_JOURNAL | KIND_CHECKPOINT
+            | KIND_VOTE,
             ..,
         ] => 1,
         [KIND_HINT, home_bytes, ..] => 2 + usize::from(home_bytes),
@@ -220,6 +222,30 @@ pub fn journal_at(place: &Bytes) -> Option<(PartitionId, BucketName)> {
         PartitionId(u16::from_be_bytes([high, low])),
         key.bucket().clone(),
     ))
+}
+
+/// Where a voter keeps the undecided proposal for a key.
+pub fn vote_key(partition: PartitionId, key: &Key) -> Bytes {
+    let mut place = place(KIND_VOTE, partition, key.bucket(), key.bytes().len());
+    place.extend_from_slice(key.bytes());
+    place.into()
+}
+
+/// Where the shard with this partition keeps the ceiling of its promises.
+pub fn ceiling_key(partition: PartitionId) -> Bytes {
+    let [high, low] = partition.0.to_be_bytes();
+    Bytes::copy_from_slice(&[KIND_VOTE, high, low])
+}
+
+/// All proposals and ceilings of the node.
+pub fn votes_range() -> Range<Bytes> {
+    Bytes::from_static(&[KIND_VOTE])..Bytes::from_static(&[KIND_VOTE + 1])
+}
+
+/// The key whose proposal is stored here.
+pub fn vote_at(place: &Bytes) -> Option<(PartitionId, Key)> {
+    let (partition, _) = partition_prefix(place).filter(|_| place[0] == KIND_VOTE)?;
+    Some((partition, key_from(place, 3)?))
 }
 
 /// Where the checkpoint of a partition is stored. Its deltas follow it.

@@ -45,5 +45,6 @@ pub mod store;
 pub mod stored_ledger;
 pub mod tombstone_gc;
 pub mod usage;
+pub mod votes;
 mod walk;
 mod write_guard;

@@ -1,4 +1,4 @@
-//! The dots that this node has made for offers, and has not stored (`docs/design-tokens.md`).
+//! The dots that this node has made for offers and proposals, and has not stored (`docs/design-tokens.md`, `docs/design-votes.md`).
 //!
 //! Invariant: while an actor has an open offer, only further offers count under it. If one may have been stored elsewhere but is not
 //! stored here, the actor is retired (law 4).
@@ -24,6 +24,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     ) -> Result<Coordinated, CoordinateError> {
         let home = &ReplicaRole::Home;
         self.guard().check_open(home, partition, key)?;
+        // An undecided write that it does not build on has that actor's next dot.
+        record
+            .header
+            .take_if(|actor| self.last_offered(*actor) > record.object.count_of(*actor));
         let (dot, replaced) = self.add_version(home, partition, key, &mut record, write)?;
         let offered = self.offered.entry(dot.actor).or_default();
         offered.open += 1;

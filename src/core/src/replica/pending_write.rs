@@ -4,6 +4,7 @@ use super::record::{MergeLogEntry, Provenance};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
+use crate::causality::ordinals::VoteOrder;
 use crate::causality::trail::RequestTag;
 use crate::causality::version::Version;
 use bytes::Bytes;
@@ -36,6 +37,8 @@ pub struct PendingWrite {
     pub further: Vec<StandIn>,
     /// Expired siblings may still belong to the key, as in a bucket with a type.
     pub keeps_expired: bool,
+    /// Set for a guarded write, which gets the next number in this order.
+    pub order: Option<VoteOrder>,
 }
 
 /// A version that an unmerge stores (`causality::stand_in`).
@@ -58,6 +61,7 @@ impl PendingWrite {
             originals: Vec::new(),
             further: Vec::new(),
             keeps_expired: false,
+            order: None,
         }
     }
 }

@@ -14,7 +14,7 @@ use super::disk::ShardDisk;
 use super::disk_space::DiskSpace;
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::hint_index::HintIndex;
-use super::layout::ReplicaRole;
+use super::layout::{ReplicaRole, vote_key};
 use super::merge_ages::MergeAges;
 use super::pending_write::OfferedDots;
 pub use super::pending_write::{Coordinated, MergeInputs, PendingWrite, StandIn};
@@ -24,6 +24,7 @@ use super::retirements::Retirements;
 use super::steady_clock::SteadyClock;
 use super::storage::{Batch, Storage, StorageError};
 use super::usage::{Usage, UsageCounts};
+use super::votes::VoterState;
 use super::write_guard::WriteGuard;
 use crate::bucket::activation::Retention;
 use crate::bucket::removed::RemovedBuckets;
@@ -67,6 +68,7 @@ pub(super) struct Counted {
 pub struct ReplicaStore<S: ?Sized> {
     pub(super) actors: ActorSource,
     pub(super) offered: BTreeMap<Actor, OfferedDots>,
+    pub(super) votes: VoterState,
     pub(super) counters: ReplicaCounters,
     pub(super) damage: DamagedRecords,
     pub(super) hint_index: HintIndex,
@@ -102,6 +104,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             merging: RefCell::default(),
             actors: ActorSource::new(incarnation),
             offered: BTreeMap::new(),
+            votes: VoterState::default(),
             counters: ReplicaCounters::default(),
             damage: DamagedRecords::default(),
             changes: Vec::new(),
@@ -374,6 +377,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let mut batch = Batch::default();
         let storage_key = place.storage_key(partition, key);
         batch.put(storage_key.clone(), bytes);
+        let ends_vote =
+            *place == ReplicaRole::Home && self.votes.is_decided_by(key, &record.object);
+        if ends_vote {
+            batch.delete(vote_key(partition, key));
+        }
         let is_counted = counted.is_some() || !replaced.is_empty();
         if !replaced.is_empty() {
             self.retain(partition, key, replaced, arrival, &mut batch)?;
@@ -392,6 +400,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             self.clear_damage(partition, key);
             let clock = record.object.clock_hash();
             self.storage.remember_clock(&storage_key, clock);
+            if ends_vote {
+                self.votes.on_removed(key, &record.object);
+            }
         }
         match (hint, &applied) {
             (Some(entry), Ok(())) => self.hint_index.enter(entry),

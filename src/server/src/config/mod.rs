@@ -189,7 +189,7 @@ pub struct Config {
     /// How long a get waits for R replicas before it asks the others; 0: it asks all at once.
     #[serde(default, with = "duration")]
     pub hedge_after: Duration,
-    /// Conditional and validated writes do not wait until a silent primary counts as down. All their writers must send tokens.
+    /// Before the primaries vote, conditional and validated writes do not wait until a silent primary counts as down. All their writers must send tokens.
     #[serde(default)]
     pub conditions_leave_silent_primary: bool,
     /// The time before a hint that was not taken is offered again; doubled with each failure.

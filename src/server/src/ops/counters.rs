@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 39] = [
+static SUMS: [(&Metric, Count); 40] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -55,6 +55,7 @@ static SUMS: [(&Metric, Count); 39] = [
     (&metric::FEED_HISTORY, |shard| shard.journal_bytes),
     (&metric::FEED_RESETS, |shard| shard.feed_resets),
     (&metric::FEED_UNREADABLE, |shard| shard.journals_unreadable),
+    (&metric::PROPOSALS_OPEN, |shard| shard.proposals_open),
     (&metric::DISK_WAITING, |shard| shard.disk_waiting),
     (&metric::BLOCKING_READS, |shard| shard.blocking_reads),
     (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),

@@ -27,6 +27,7 @@ pub struct Unanswered<K> {
 pub enum Asked {
     Read,
     Write,
+    Vote,
     Forward,
     List,
     Scan,
@@ -73,6 +74,8 @@ pub fn asked(message: &Message) -> Option<Asked> {
     match message {
         Message::Read { .. } => Some(Asked::Read),
         Message::Write { .. } => Some(Asked::Write),
+        Message::Vote { .. } => Some(Asked::Vote),
+        Message::VoteReply { .. } => None,
         Message::Forward { .. } => Some(Asked::Forward),
         Message::List { .. } => Some(Asked::List),
         Message::Scan { .. } => Some(Asked::Scan),
@@ -97,6 +100,10 @@ pub fn broken(request_id: RequestId, kind: Asked) -> Message {
             standing: Standing::Asked,
         },
         Asked::Write => Message::WriteReply {
+            request_id,
+            outcome: Err(unreachable),
+        },
+        Asked::Vote => Message::VoteReply {
             request_id,
             outcome: Err(unreachable),
         },

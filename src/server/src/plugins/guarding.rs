@@ -5,7 +5,7 @@
 use super::binding::BindingChecks;
 use super::shipped::ShippedPlugin;
 use rejoin_core::bucket::zones::QuorumScope;
-use rejoin_core::bucket::{Policy, Properties, ValidatorLevel, ValidatorMode};
+use rejoin_core::bucket::{Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::BucketName;
 use rejoin_sandbox::guest::Admitted;
@@ -20,10 +20,8 @@ impl BindingChecks<'_> {
         }) else {
             return Vec::new();
         };
-        let effective = Properties {
-            validator_level: catalog.validator_level(properties),
-            ..catalog.restricted(properties)
-        };
+        let mut effective = catalog.restricted(properties);
+        self.node.snapshot().apply_plugin_facts(&mut effective);
         let mut gaps = self.setting_gaps(bucket, &effective);
         gaps.extend(self.plugin_gap(bucket, properties));
         if !has_caller_ids(&catalog, properties) {
@@ -49,7 +47,8 @@ impl BindingChecks<'_> {
         let replicas = if is_alone { 1 } else { properties.n };
         if properties.zoning.quorum == QuorumScope::Local {
             gaps.push(format!("may miss the writes of other zones, because the quorums are local; run `rejoin bucket set {bucket} --quorum global`"));
-        } else if !properties.zoning.is_per_zone
+        } else if properties.previous_release.has_no_votes()
+            && !properties.zoning.is_per_zone
             && properties.r.saturating_add(properties.w) <= replicas
         {
             gaps.push(
@@ -63,16 +62,11 @@ impl BindingChecks<'_> {
         if properties.ancestors > 0 {
             gaps.push("cannot see that each accepted put pushes out an ancestor; use a bucket with `--edits` instead of `--ancestors`".to_owned());
         }
-        if properties.is_typed() {
-            return gaps;
-        }
-        let may_leave_siblings =
-            !properties.merges_edits() && properties.policy != Policy::LastWriteWins;
-        if properties.allows_siblings() && may_leave_siblings {
+        if properties.has_unguarded_siblings() {
             gaps.push("lets a put leave siblings, because it has the former level `writes`; have your clients put with the context of a get, and activate a version that declares the level `stored`".to_owned());
             return gaps;
         }
-        if properties.policy.resolver().is_none() {
+        if properties.is_typed() || properties.policy.resolver().is_none() {
             return gaps;
         }
         if let Some(reason) = properties.paused() {

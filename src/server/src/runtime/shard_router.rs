@@ -407,6 +407,7 @@ impl ShardRouter {
             return; // A reply to an earlier run of this node.
         };
         if let Message::Read { key, .. }
+        | Message::Vote { key, .. }
         | Message::Write {
             key, is_new: true, ..
         } = &message

@@ -7,7 +7,7 @@
 use super::decide::guests::{PendingQuestion, PluginCalls, Task, TaskState};
 use super::decide::turn::{Decision, Halt, Write, WriteTurn};
 use super::decide::{CheckedValue, check_expiry, check_value, decide, needs_value_check};
-use super::needs::{TurnNeed, WriteMethod, WriteNeeds};
+use super::needs::{TurnNeed, WriteMethod, WriteNeeds, is_guarded};
 use super::step::{ClientWrite, LocalCopy, PrimariesHeard, PutStep, ReadPurpose};
 use crate::bucket::{Binding, Properties};
 use crate::causality::dot::Dot;
@@ -275,6 +275,7 @@ impl WriteDriver {
             && self.writes.len() < self.known.size_max
             && bytes <= UPDATE_BATCH_BYTES
             && new.options == first.options
+            && is_guarded(new, &self.known.bucket) == is_guarded(first, &self.known.bucket)
             && (id.is_empty() || requests().all(|it| it.terms.request_id != id))
             && deciders(new) == deciders(first)
             && (token(new).is_none() || requests().all(|it| token(it) != token(new)));
@@ -289,11 +290,12 @@ impl WriteDriver {
     /// The operations that are left for the next turn of the key.
     pub fn take_overflow(&mut self) -> Option<Self> {
         let rest = Some(std::mem::take(&mut self.overflow)).filter(|it| !it.is_empty())?;
-        Some(Self::at(
-            Stage::Queued(Millis(u64::MAX)),
-            self.known.clone(),
-            rest,
-        ))
+        let mut known = self.known.clone();
+        // A mandate is given to one put.
+        known.due_read = known
+            .due_read
+            .or(known.needs.read.filter(|it| *it == ReadPurpose::Vote));
+        Some(Self::at(Stage::Queued(Millis(u64::MAX)), known, rest))
     }
 
     /// Starts a decision on the local copy, in place of any earlier one. `dot` counts only if the write has to reserve one.
@@ -382,11 +384,18 @@ impl WriteDriver {
 
     /// Fails the writes whose deadline has passed. Returns whether any is left.
     pub fn expire(&mut self, now: Millis, error: impl Fn() -> PutError) -> bool {
-        let late = self
-            .writes
-            .extract_if(.., |write| now >= write.client.deadline);
+        self.fail_if(|write| now >= write.deadline, error)
+    }
+
+    /// Fails some of the writes. Returns whether any is left.
+    pub fn fail_if(
+        &mut self,
+        is_meant: impl Fn(&ClientWrite) -> bool,
+        error: impl Fn() -> PutError,
+    ) -> bool {
+        let failed = self.writes.extract_if(.., |write| is_meant(&write.client));
         self.failures
-            .extend(late.map(|write| (Arc::unwrap_or_clone(write.client), error())));
+            .extend(failed.map(|write| (Arc::unwrap_or_clone(write.client), error())));
         !self.writes.is_empty()
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Dynamo 4.5, 4.6 (the coordinator writes locally, sends to the others, succeeds after W). `needs` says what a write must wait
 //! for, `driver` waits for it, and `decide` says what is stored. The local write is the router's, and `replication` counts the
-//! acknowledgements. With a write token, `tokens` has a peer store the write first.
+//! acknowledgements. With a write token, `tokens` has a peer store the write first. A guarded write needs the consent of `votes` instead.
 //!
 //! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is `Unknown` (invariant 8).
 
@@ -15,6 +15,7 @@ pub mod receipts;
 pub mod replication;
 pub mod step;
 pub mod tokens;
+pub mod votes;
 
 use super::request::{PutError, PutRequest};
 use crate::causality::dot::Dot;
@@ -28,9 +29,10 @@ use needs::WriteMethod;
 use receipts::RecentReceipts;
 use replication::Replication;
 use std::sync::Arc;
-use step::{ClientWrite, PutConclusion, PutRoute, PutStep};
+use step::{ClientWrite, PutConclusion, PutRoute, PutStep, ReadPurpose};
 use tokens::offer::TokenClaim;
 use tokens::progress::{Holdup, TokenProgress};
+use votes::progress::{VoteProgress, VoteWait};
 
 /// A write in flight.
 #[derive(Debug)]
@@ -38,6 +40,8 @@ pub struct PutCoordinator {
     pub driver: WriteDriver,
     pub replication: Replication,
     pub tokens: TokenProgress,
+    /// None for an ordinary write.
+    pub vote: Option<VoteProgress>,
 }
 
 impl PutCoordinator {
@@ -46,9 +50,13 @@ impl PutCoordinator {
         if write.request.terms.is_forced && write.request.version.is_tombstone() {
             route.properties.validator = None;
         }
+        let tokens = TokenProgress::new(&write.request, &route.properties);
+        let driver = WriteDriver::new(write, route.properties, me, wall_ms);
+        let is_guarded = driver.needs().read == Some(ReadPurpose::Vote);
         Self {
-            tokens: TokenProgress::new(&write.request, &route.properties),
-            driver: WriteDriver::new(write, route.properties, me, wall_ms),
+            tokens,
+            driver,
+            vote: is_guarded.then(|| VoteProgress::new(route.order)),
             replication: Replication::new(
                 route.tracker,
                 route.owners,
@@ -98,6 +106,7 @@ impl PutCoordinator {
             driver: self.driver.take_overflow()?,
             replication: self.replication.clone(),
             tokens: self.tokens.clone(),
+            vote: self.vote.as_ref().map(|vote| VoteProgress::new(vote.order)),
         })
     }
 
@@ -106,6 +115,9 @@ impl PutCoordinator {
     /// Two kinds keep the turn during the first wait round of their replication. Behind a batch, the next one fills. Behind a
     /// conditional write, the losers wait until a get would show them the winner.
     pub fn holds_turn(&self) -> bool {
+        if let Some(wait) = self.vote_wait() {
+            return wait.yields_at.is_some();
+        }
         if let Some(holdup) = self.tokens.holdup {
             return matches!(holdup, Holdup::Parked(_)) || !self.tokens.may_build_on_offers;
         }
@@ -142,6 +154,10 @@ impl PutCoordinator {
         self.fresh().filter_map(claim).collect()
     }
 
+    fn vote_wait(&self) -> Option<VoteWait> {
+        self.vote.as_ref()?.wait
+    }
+
     /// The writes that it stores for the first time. An operation that can be repeated comes with its answer.
     fn fresh(&self) -> impl Iterator<Item = (&PutRequest, Option<FirstAnswer>)> {
         let is_operation = self.driver.needs().method == WriteMethod::Operations;
@@ -157,6 +173,10 @@ impl PutCoordinator {
 
     /// When `on_timer` is due.
     pub fn wakes_at(&self) -> Millis {
+        if let Some(wait) = self.vote_wait() {
+            let deadlines = self.writes().map(|write| write.deadline);
+            return deadlines.chain(wait.yields_at).min().unwrap_or_default();
+        }
         let other = match self.tokens.holdup {
             Some(Holdup::Parked(until) | Holdup::Offered(until)) => {
                 return self

@@ -60,6 +60,8 @@ impl WriteNeeds {
 
         let read = if method == WriteMethod::Unmerge {
             Some(ReadPurpose::Unmerge)
+        } else if is_guarded(request, bucket) {
+            Some(ReadPurpose::Vote)
         } else if bucket.needs_previous() {
             Some(ReadPurpose::Previous)
         } else if request.terms.condition.is_some() {
@@ -122,6 +124,18 @@ impl WriteNeeds {
 /// the old state back.
 pub fn is_ordered(request: &PutRequest, bucket: &Properties) -> bool {
     request.asks_for_order() || bucket.has_one_state()
+}
+
+/// Whether the write depends on what is stored, and so succeeds only by a vote of the key's primaries (invariant 21).
+///
+/// The state of an exact bucket counts an operation once by itself.
+pub fn is_guarded(request: &PutRequest, bucket: &Properties) -> bool {
+    let terms = &request.terms;
+    let is_exact = bucket.is_exact() && terms.kind == WriteKind::Operation;
+    let counts_on_id = !terms.request_id.is_empty() && !terms.is_id_automatic && !is_exact;
+    let skips_validator = terms.is_forced && request.version.is_tombstone();
+    (terms.condition.is_some() || counts_on_id || (bucket.needs_previous() && !skips_validator))
+        && !bucket.previous_release.has_no_votes()
 }
 
 /// Whether the validator can judge a put or a delete only once its key has been read.

@@ -9,6 +9,7 @@ use crate::bucket::Properties;
 use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
+use crate::causality::ordinals::VoteOrder;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scope::ScopeKind;
@@ -51,6 +52,9 @@ pub enum PutStep {
 /// Why a write reads the other replicas. No node can tell by itself whether it has missed a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadPurpose {
+    /// It is guarded. The voters' promises bring their copies, so it reads only what its zone may have missed.
+    Vote,
+    /// This and the next take the place of a vote beside the previous release.
     Condition,
     /// The validator must see the previous value, from R primaries.
     Previous,
@@ -111,6 +115,8 @@ pub struct PutRoute {
     pub write_zones: u8,
     /// The role in which this node makes the dot.
     pub role: ReplicaRole,
+    /// The order that the write joins if it is guarded.
+    pub order: VoteOrder,
 }
 
 /// Changes whenever the owners of a key may have changed.

@@ -49,6 +49,12 @@ pub fn answer(
     for (key, sent) in requests.open_writes().filter(|(key, _)| is_here(key)) {
         cx.store.attestations().on_busy(partition, key, sent);
     }
+    let accepted = cx.store.votes().accepted().iter();
+    let accepted = accepted.filter(|(_, it)| it.partition == partition);
+    for (key, accepted) in Vec::from_iter(accepted.map(|(key, it)| (key.clone(), it.clone()))) {
+        let proposed = Some(&accepted.proposal.written.object);
+        cx.store.attestations().on_busy(partition, &key, proposed);
+    }
     for key in cx.disk_queue.written_keys().filter(|key| is_here(key)) {
         cx.store.attestations().strike(partition, key);
     }

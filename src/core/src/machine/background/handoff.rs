@@ -7,6 +7,7 @@
 use super::exchanges::{EndedExchange, ExchangePurpose, Exchanges};
 use super::turn::TurnOutcome;
 use crate::limits::TRANSFER_RETRY_MS;
+use crate::limits::votes::{HANDOVER_WAIT_MS_MAX, VOTE_PROBE_MS};
 use crate::machine::context::ShardContext;
 use crate::machine::effect::Effect;
 use crate::names::Millis;
@@ -82,7 +83,14 @@ impl Handoff {
             if has_new_counts {
                 self.transfers.recount(view);
             }
-            if self.transfers.on_placement(view) || has_new_counts {
+            let is_voting = |partition| {
+                let mut accepted = cx.store.votes().accepted().values();
+                accepted.any(|it| {
+                    it.partition == partition
+                        && cx.now.monotonic.since(it.since) < HANDOVER_WAIT_MS_MAX
+                })
+            };
+            if self.transfers.on_placement(view, is_voting) || has_new_counts {
                 exchanges.cancel(ExchangePurpose::Transfer);
             }
             let state = (view.placement.change(), view.placement.unsettled().count());
@@ -95,6 +103,7 @@ impl Handoff {
         }
         cx.store
             .freeze(self.transfers.frozen(view, cx.view.buckets()));
+        cx.store.close_votes(self.transfers.closing().clone());
     }
 
     pub fn pause(&mut self, exchanges: &mut Exchanges, now: Millis) {
@@ -165,6 +174,9 @@ impl Handoff {
         exchanges: &mut Exchanges,
         rounds: &mut Rounds,
     ) -> TurnOutcome {
+        if !self.transfers.closing().is_empty() {
+            self.on_view(cx, exchanges, rounds);
+        }
         let reached = self.transfers.take_reached();
         if reached.is_empty() {
             return TurnOutcome::Idle;
@@ -218,7 +230,8 @@ impl Handoff {
             .transfers
             .wakes_at()
             .filter(|_| exchanges.has_capacity(ExchangePurpose::Transfer));
-        sweep.into_iter().chain(transfer).min()
+        let closing = (!self.transfers.closing().is_empty()).then(|| now.after(VOTE_PROBE_MS));
+        [sweep, transfer, closing].into_iter().flatten().min()
     }
 
     /// Does a bounded piece of the sweep.

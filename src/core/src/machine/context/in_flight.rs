@@ -19,6 +19,7 @@ pub enum InFlightKind {
     Put,
     Forward,
     HeldWrite,
+    Vote,
     Relay,
     List,
     Scan,
@@ -151,6 +152,13 @@ impl RequestTable {
             self.timers.remove(&(request.timer, id));
             request.timer = at;
             self.timers.insert((at, id));
+        }
+    }
+
+    /// Has a request's timer fire by this time at the latest.
+    pub fn hasten(&mut self, id: RequestId, at: Millis) {
+        if let Some(request) = self.open.get(&id) {
+            self.set_timer(id, request.timer.min(at));
         }
     }
 

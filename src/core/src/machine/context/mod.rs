@@ -19,6 +19,7 @@ use super::message::Message;
 use crate::bucket::Policy;
 use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
+use crate::coordinator::put::needs::is_guarded;
 use crate::coordinator::put::tokens::backings::Backings;
 use crate::coordinator::quorum::WaitRound;
 use crate::coordinator::request::PutRequest;
@@ -130,6 +131,13 @@ impl ShardContext {
         process != 0 && deciders.contains(&process)
     }
 
+    /// Notes the tokens of the accepted proposals that have turned out to be stored.
+    pub fn learn_stored_proposals(&mut self) {
+        for proposal in self.store.take_stored_proposals() {
+            self.backings.learn_all(&proposal);
+        }
+    }
+
     /// The deadline of a request that starts now.
     pub fn deadline(&self, timeout_ms: u64) -> Millis {
         self.now.monotonic.after(timeout_ms.min(DEADLINE_MAX_MS))
@@ -225,13 +233,23 @@ impl ShardContext {
         }
     }
 
-    /// Whether a write may be given up at a primary that is only doubted, and go to the next.
+    /// Whether a write may be given up at a primary that is only doubted, because its client can send it again.
     ///
-    /// That primary could still store a rival without a token, so a guarded write stays unless the operator rules those out.
+    /// Without votes, that primary could still store a rival without a token, so an exclusive write stays unless the operator rules
+    /// those out.
     pub fn leaves_doubted(&self, request: &PutRequest) -> bool {
         request.terms.token.is_some()
+            && (self.passes_doubted(request)
+                || (!request.options.require_first_primary
+                    && (self.view.settings().conditions_leave_silent_primary
+                        || !request.is_exclusive())))
+    }
+
+    /// Whether any primary can coordinate a write that no other has been sent: a vote has one winner, whoever calls it.
+    pub fn passes_doubted(&self, request: &PutRequest) -> bool {
+        let bucket = self.view.properties(&request.key);
+        bucket.is_some_and(|bucket| is_guarded(request, bucket))
             && !request.options.require_first_primary
-            && (self.view.settings().conditions_leave_silent_primary || !request.is_guarded())
     }
 
     /// Asks a peer for a sign of life, unless one is awaited already.

@@ -105,6 +105,7 @@ impl PeerHealth {
         let failure = match message {
             Message::ReadReply { outcome, .. } => outcome.as_ref().err(),
             Message::WriteReply { outcome, .. } => outcome.as_ref().err(),
+            Message::VoteReply { outcome, .. } => outcome.as_ref().err(),
             Message::ListReply { outcome, .. } => outcome.as_ref().err(),
             Message::ScanReply { outcome, .. } => outcome.as_ref().err(),
             Message::FeedReply { outcome, .. } => outcome.as_ref().err(),
@@ -137,6 +138,7 @@ impl PeerHealth {
             }
             Message::Read { .. }
             | Message::Write { .. }
+            | Message::Vote { .. }
             | Message::Forward { .. }
             | Message::List { .. }
             | Message::Scan { .. }

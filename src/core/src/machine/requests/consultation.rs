@@ -1,6 +1,6 @@
 //! Plans the read by which a write learns what its coordinator has missed (`docs/design.md#consulting-the-replicas`).
 //!
-//! Invariant: only a condition, a validator or an unmerge needs more answers than its write needs acknowledgements (invariant 2).
+//! Invariant: only a guarded write or an unmerge needs more answers than its write needs acknowledgements (invariant 2).
 
 use super::put_plan::PutPlan;
 use crate::bucket::zones::QuorumScope;
@@ -55,6 +55,9 @@ impl Consultation {
             uncovered.live(cx.now.wall_ms).next()?;
         }
         let scope = PutPlan::new(cx, request).ok()?.into_scope();
+        if purpose == ReadPurpose::Vote && scope.remote.is_empty() {
+            return None;
+        }
         let get = GetRequest {
             key: request.key.clone(),
             options: ReadOptions {
@@ -128,8 +131,9 @@ impl Consultation {
             };
             own.enough = Some(enough);
         }
+        let own = Some(own).filter(|_| purpose != ReadPurpose::Vote);
         if scope.remote.is_empty() || !may_have_missed_zones(cx, put, &scope.remote) {
-            return Some(own);
+            return own;
         }
         let everywhere = count_up(
             cx,
@@ -150,11 +154,16 @@ impl Consultation {
             },
             until: brief,
             enough: Some(Needed::new(0, 0)),
-            next: Some(Box::new(own)),
+            next: own.map(Box::new),
             is_unconfirmed: false,
             answered: 0,
             census: None,
         })
+    }
+
+    /// Whether the write may take a key that was not found for an absent one. Voters are whole replicas.
+    pub fn is_confirmed(&self) -> bool {
+        !self.is_unconfirmed || self.purpose == ReadPurpose::Vote
     }
 
     pub fn heard(&self) -> PrimariesHeard {

@@ -148,14 +148,14 @@ fn is_ready(cx: &ShardContext, node: &NodeId) -> bool {
     cx.peers.is_lively(&cx.view, node, cx.now.monotonic) || cx.peers.contacts.is_unconnected(node)
 }
 
-/// An ordered write waits until its primary counts as down: beside a slow one, a second coordinator could let two writers win.
-/// With tokens it need not, because the deciders accept only one of them. Any other put keeps half of its time for a fallback (invariant 2).
+/// An ordered write waits until its primary counts as down: beside a slow one, a second coordinator could miss a write.
+/// With a token or a vote it need not, because its peers would refuse. Any other put keeps half of its time for a fallback (invariant 2).
 fn choose(cx: &mut ShardContext, forward: &mut Forward, since: Millis) -> ForwardStep {
     let now = cx.now.monotonic;
     let is_ordered = PutPlan::new(cx, &forward.request).is_ok_and(|plan| plan.is_ordered());
     let waited_ms = now.since(since);
     let is_overdue = !is_ordered && waited_ms >= forward.deadline.since(since) / 2;
-    let leaves_doubted = cx.leaves_doubted(&forward.request);
+    let leaves_doubted = cx.leaves_doubted(&forward.request) || cx.passes_doubted(&forward.request);
     let step = forward.choose(|node| {
         if cx.peers.state(node) == PeerState::Down
             || (leaves_doubted && cx.peers.state(node).is_doubted())

@@ -16,12 +16,14 @@ mod put;
 mod put_entry;
 mod put_plan;
 mod put_store;
+mod put_vote;
 mod read_plan;
 mod relay;
 mod restore;
 mod scan;
 mod tokens;
 mod unmerge;
+mod votes;
 mod yielding;
 
 use super::context::ShardContext;
@@ -169,6 +171,10 @@ impl ClientRequests {
                 _ => self.puts.on_reply(cx, id, &from, outcome),
             },
             Message::OfferReply { refusal, .. } => self.puts.on_offer_reply(cx, id, &from, refusal),
+            Message::VoteReply { outcome, .. } => {
+                let outcome = outcome.map(|answer| *answer);
+                self.puts.votes_mut().on_reply(cx, id, &from, outcome)
+            }
             Message::Repaired {
                 answer, holding, ..
             } => self
@@ -184,6 +190,7 @@ impl ClientRequests {
             Some(InFlightKind::Put) => self.puts.on_timer(cx, id),
             Some(InFlightKind::Forward) => self.puts.on_forward_timer(cx, id),
             Some(InFlightKind::HeldWrite) => self.puts.on_held_timer(cx, id),
+            Some(InFlightKind::Vote) => self.puts.votes_mut().on_timer(cx, id),
             Some(InFlightKind::Relay) => self.puts.relays_mut().advance(cx, id),
             Some(InFlightKind::List) => self.listings.on_timer(cx, id),
             Some(InFlightKind::Scan) => self.scans.on_timer(cx, id),
@@ -227,7 +234,12 @@ impl ClientRequests {
         let has_deferred = self.puts.has_heavy_put(cx)
             || (cx.in_flight.has_memory() && cx.in_flight.first_queued().is_some());
         let deferred = has_deferred.then_some(cx.now.monotonic);
-        deferred.or(self.feeds.waits.checks_at())
+        let times = [self.feeds.waits.checks_at(), self.puts.votes().reviews_at()];
+        deferred.or(times.into_iter().flatten().min())
+    }
+
+    pub fn plan_vote_review(&mut self, cx: &ShardContext) {
+        self.puts.votes_mut().plan_review(cx);
     }
 
     pub fn feed_waits(&mut self) -> &mut FeedWaits {
@@ -236,6 +248,7 @@ impl ClientRequests {
 
     pub fn on_tick(&mut self, cx: &mut ShardContext) {
         self.puts.run_heavy_puts(cx);
+        self.puts.votes_mut().review(cx);
         self.feeds.on_tick(cx);
     }
 
@@ -244,6 +257,7 @@ impl ClientRequests {
         self.scans.step_rounds(cx, |round| round.on_doubt(peer));
         self.feeds.leave_doubted(cx);
         self.puts.on_doubt(cx, peer);
+        self.puts.votes_mut().on_peer_news(cx);
     }
 
     pub fn has_ordered_offer(&self, key: &Key) -> bool {
@@ -283,6 +297,7 @@ impl ClientRequests {
             self.restores
                 .on_reply(cx, id, peer, Err(ReplicaFailure::Unreachable));
         }
+        self.puts.votes_mut().on_peer_news(cx);
         self.on_peer_news(cx);
     }
 
@@ -324,6 +339,8 @@ impl ClientRequests {
             self.puts.on_replicas(cx, read, found);
         } else if let Some(read) = self.puts.take_wanted_read() {
             self.gets.start_for_write(cx, read);
+        } else if let Some(report) = self.puts.votes_mut().take_report() {
+            self.puts.on_vote_report(cx, report);
         } else if let Some((put, report)) = self.puts.relays_mut().take_report() {
             self.puts.on_relay_report(cx, put, report);
         } else if cx.in_flight.has_memory() {

@@ -10,8 +10,9 @@ use crate::bucket::PropertiesError;
 use crate::bucket::check_durable;
 use crate::bucket::zones::{QuorumScope, check_write_zones};
 use crate::coordinator::durable::Durable;
-use crate::coordinator::put::needs::is_ordered;
+use crate::coordinator::put::needs::{is_guarded, is_ordered};
 use crate::coordinator::put::step::{OwnersVersion, PutOrigin, PutRoute};
+use crate::coordinator::put::votes::electorate::Electorate;
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
@@ -89,11 +90,15 @@ impl<'a> PutPlan<'a> {
         is_ordered(self.request, self.properties)
     }
 
+    pub fn is_guarded(&self) -> bool {
+        is_guarded(self.request, self.properties)
+    }
+
     /// The primaries that are asked to coordinate before this node does, in that order.
     pub fn primaries_ahead(&self, may_yield: bool) -> Vec<NodeId> {
         let primaries = match self
             .deciders()
-            .filter(|_| self.request.terms.token.is_some())
+            .filter(|_| self.request.terms.token.is_some() && !self.is_guarded())
         {
             Some(deciders) => deciders,
             None => &self.scope.list.primaries[..],
@@ -226,17 +231,25 @@ impl<'a> PutPlan<'a> {
     pub fn checked_route(&self, origin: &PutOrigin) -> Result<PutRoute, PutError> {
         let (role, needed) = (self.role()?, self.needed());
         self.check_first_primary()?;
+        if self.is_guarded() && !self.is_primary() {
+            return Err(Rejection::TooFewPrimaries.error(
+                "nothing was stored: this write depends on what the key holds, so it needs a majority of the key's primaries, and none can take it; retry",
+            ));
+        }
         self.check_load(needed)?;
         self.check_disks(origin, needed)?;
-        // The read for a condition says more exactly what is missing, and the store checks again.
-        if self.request.terms.condition.is_none() {
+        // A vote, or the read for a condition, says more exactly what is missing, and the store checks again.
+        if self.request.terms.condition.is_none() && !self.is_guarded() {
             self.check_reachable(needed)?;
         }
         Ok(self.route(role))
     }
 
     pub fn route(&self, role: ReplicaRole) -> PutRoute {
+        let view = &self.cx.view;
+        let partition = view.partition_of(&self.request.key);
         PutRoute {
+            order: Electorate::order(view.placement(), partition, &self.scope, view.me()),
             properties: self.properties.clone(),
             tracker: self.tracker(&role),
             owners: self.owners(),
@@ -292,7 +305,12 @@ impl<'a> PutPlan<'a> {
     }
 
     /// The other fallbacks that are up, in the order in which they are tried. Other zones are the last resort (invariant 2).
+    ///
+    /// A guarded write has none: another zone would put it to a vote of its own.
     pub fn other_fallbacks(&self) -> Vec<NodeId> {
+        if self.is_guarded() {
+            return Vec::new();
+        }
         let mut nodes = self.candidates(&self.scope.list.fallbacks);
         nodes.extend(self.candidates(&self.scope.remote.concat()));
         nodes

@@ -48,6 +48,9 @@ pub fn read_local(
             } else if put.tokens.is_ordered && put.request().terms.token.is_some() {
                 put.tokens.basis = Basis::Exactly(own.object.clone());
             }
+            if let Some(vote) = &mut put.vote {
+                vote.ordinal = own.object.ordinal(vote.order);
+            }
             own.object.clone()
         }
         ReplicaRole::Hint(_) => cx.store.known(partition, &key)?,

@@ -55,8 +55,8 @@ fn put_is_stored_as_a_hint_when_all_primaries_are_frozen() {
     assert_eq!((cluster.acknowledged, forwarded_to(&cluster).len()), (1, 0));
 }
 
-#[test]
-fn ordered_write_waits_until_the_first_primary_counts_as_down() {
+/// Puts with a request id while the first primary is frozen, and lets so much time pass.
+fn put_with_id(is_id_automatic: bool, ms: u64) -> (Cluster, Vec<NodeId>) {
     let (mut cluster, key, primaries, via) = scene();
     cluster.silence(primaries[0].clone());
     let mut request = Box::new(PutRequest::new(
@@ -65,6 +65,7 @@ fn ordered_write_waits_until_the_first_primary_counts_as_down() {
         Version::value("v", 0),
     ));
     request.terms.request_id = "once".into();
+    request.terms.is_id_automatic = is_id_automatic;
     cluster.step(
         &via,
         Event::Put {
@@ -73,9 +74,22 @@ fn ordered_write_waits_until_the_first_primary_counts_as_down() {
             timeout_ms: 3_000,
         },
     );
-    cluster.run(SUSPECT_MS);
+    cluster.run(ms);
+    (cluster, primaries)
+}
+
+#[test]
+fn ordered_write_waits_until_the_first_primary_counts_as_down() {
+    let (mut cluster, primaries) = put_with_id(true, SUSPECT_MS);
     assert_eq!(cluster.replies, 0);
     cluster.run(3 * SIGN_OF_LIFE_MS);
+    assert_eq!(cluster.acknowledged, 1);
+    assert_eq!(forwarded_to(&cluster), [&primaries[1]]);
+}
+
+#[test]
+fn guarded_write_passes_a_first_primary_as_soon_as_it_is_doubted() {
+    let (cluster, primaries) = put_with_id(false, SIGN_OF_LIFE_MS);
     assert_eq!(cluster.acknowledged, 1);
     assert_eq!(forwarded_to(&cluster), [&primaries[1]]);
 }

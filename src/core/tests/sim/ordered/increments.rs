@@ -26,6 +26,8 @@ struct Run {
     service: Service,
     /// Each increment counts once at most: the bucket is exact, or one node sees all attempts.
     is_once: bool,
+    /// The ids are of the clients' own kind, so the increments are ordinary writes.
+    has_automatic_ids: bool,
     has_faults: bool,
     deletes: bool,
     expires: bool,
@@ -52,6 +54,7 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
         expires: service.cluster.rng.random_ratio(1, 3),
         service,
         is_once: is_exact || !has_faults,
+        has_automatic_ids: !seed.is_multiple_of(5),
         has_faults,
         increments: vec![Increment::default(); INCREMENTS.into()],
         unsent: INCREMENTS,
@@ -109,6 +112,7 @@ impl Run {
         record.may_count += 1;
         self.sending.insert(client, number);
         let mut request = increment(number);
+        request.terms.is_id_automatic = self.has_automatic_ids;
         if self.expires && number % 10 == 3 {
             request.ttl = Ttl::Of(80);
         }

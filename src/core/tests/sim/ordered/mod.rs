@@ -9,6 +9,7 @@ mod increments;
 mod repeating;
 mod scripted;
 mod tokens;
+mod votes;
 
 use super::suite;
 use counter::ActorChoice;

@@ -11,6 +11,7 @@ use rejoin_core::coordinator::request::PutRequest;
 use rejoin_core::limits::silences::SIGN_OF_LIFE_MS;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::ClientId;
+use rejoin_core::previous_release::PreviousRelease;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_sim::network::Outage;
 use rejoin_sim::service::{Layout, Outcome, TIMEOUT_MS};
@@ -30,6 +31,8 @@ fn three_nodes(seed: u64, bucket: Properties) -> Repeaters {
 
 #[derive(Clone, Copy, Default)]
 struct Race {
+    /// A node of the previous release keeps the others from voting.
+    has_no_votes: bool,
     leaves_silent_primary: bool,
     /// Every other writer sends no token.
     is_mixed: bool,
@@ -38,7 +41,8 @@ struct Race {
     alter: Option<fn(&mut Message)>,
 }
 
-fn three_nodes_for(seed: u64, bucket: Properties, race: Race) -> Repeaters {
+fn three_nodes_for(seed: u64, mut bucket: Properties, race: Race) -> Repeaters {
+    bucket.previous_release = PreviousRelease::new(race.has_no_votes.then_some(10).into_iter());
     let layout = Layout {
         zones: vec![""; 3],
         announces: true,
@@ -232,11 +236,23 @@ fn race(seed: u64, race: Race) -> Result<(), String> {
 }
 
 const LEAVING: Race = Race {
+    has_no_votes: true,
     leaves_silent_primary: true,
     is_mixed: false,
     is_impatient: false,
     alter: None,
 };
+
+#[test]
+fn survey_finds_one_winner_of_a_vote_whoever_sends_tokens() {
+    let mixed = Race {
+        is_mixed: true,
+        ..Race::default()
+    };
+    survey("one_winner_of_a_vote", SEEDS_DEFAULT, |seed| {
+        race(seed, mixed)
+    });
+}
 
 #[test]
 fn writers_with_and_without_tokens_have_one_winner_unless_they_leave_a_silent_primary() {
@@ -253,12 +269,13 @@ fn writers_with_and_without_tokens_have_one_winner_unless_they_leave_a_silent_pr
 
 #[test]
 fn survey_finds_one_winner_although_deadlines_pass_while_offers_are_open() {
-    let impatient = Race {
+    let impatient = |seed: u64| Race {
+        has_no_votes: seed.is_multiple_of(2),
         is_impatient: true,
         ..Race::default()
     };
     survey("although_deadlines_pass", SEEDS_DEFAULT, |seed| {
-        race(seed, impatient)
+        race(seed, impatient(seed))
     });
 }
 

@@ -413,6 +413,9 @@ metrics! {
         FEED_HISTORY = Gauge "feed_history" in Bytes:
             "Disk space of the journals of change feeds";
             alert "(informational)";
+        PROPOSALS_OPEN = Gauge "proposals_open":
+            "Guarded writes that this node has accepted in a vote, and whose outcome it does not know yet";
+            alert "it stays above 0 on an idle cluster: a majority of some key's primaries cannot be reached";
         DISK_WAITING = Gauge "disk_waiting":
             "Requests that wait for a read of the disk";
             alert "it stays in the hundreds: the disk is too slow for the load";

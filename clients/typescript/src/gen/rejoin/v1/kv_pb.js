@@ -286,12 +286,12 @@ export const ConditionSchema = /*@__PURE__*/
   enumDesc(file_rejoin_v1_kv, 3);
 
 /**
- * The precondition of a write. The key's first reachable primary reads R replicas, then compares and stores while the key's
- * other conditional writes wait. Of simultaneous writers exactly one wins, if R + W > N, the same primaries stay up, and all
- * writers of the key use conditions. This is not consensus: during a failure, a partition or a change of owners two writers may
- * both win, and both values are kept as siblings. See docs/conditions.md.
+ * The precondition of a write. A majority of the key's primaries puts its conditional writes in one order, and each is compared
+ * with the result of the one before. So of writers that exclude each other at most one wins, also during a failure, a partition
+ * or a change of owners. A write without a condition is not checked, and with a local quorum each zone has a winner of its own.
+ * See docs/conditions.md.
  *
- * A condition costs the availability of a get: where fewer than R replicas can be reached, the write fails and stores nothing.
+ * A condition costs availability: where no majority of the primaries can be reached, the write fails and stores nothing.
  * After an unknown outcome, retry a put with the same `request_id`; without one, the retry may fail on its own first attempt.
  *
  * A failed condition returns FAILED_PRECONDITION, reason CONDITION_FAILED, outcome `not-stored`; the metadata of the ErrorInfo

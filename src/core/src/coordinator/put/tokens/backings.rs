@@ -10,6 +10,7 @@ use crate::coordinator::request::{PutError, PutRequest, Rejection};
 use crate::coordinator::token::TokenId;
 use crate::limits::tokens::{REFUSALS_REMEMBERED_MAX, TOKEN_AHEAD_MS_MAX, TOKENS_MAX};
 use crate::names::RequestId;
+use crate::replica::votes::proposal::ProposedWrite;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 #[derive(Debug)]
@@ -81,6 +82,29 @@ impl Backings {
     /// Backs a claim that another decider backs already.
     pub fn accept(&mut self, attempt: Option<RequestId>, claim: TokenClaim) {
         self.insert(attempt, claim, true);
+    }
+
+    /// Notes what a vote has made of a token. A stored write outweighs a refusal, which may have reached only a minority.
+    pub fn learn(&mut self, claim: TokenClaim) {
+        let known = self.get(claim.id);
+        if claim.dot.is_some() && known.is_some_and(|it| it.claim.dot.is_none()) {
+            self.backed.remove(&claim.id);
+        }
+        self.accept(None, claim);
+    }
+
+    /// The same for all tokens of a proposal that is stored.
+    pub fn learn_all(&mut self, stored: &ProposedWrite) {
+        for claim in TokenClaim::all_of(stored) {
+            self.learn(claim);
+        }
+    }
+
+    /// A refusal on which one of a proposal's tokens has been spent.
+    pub fn refusal_in(&self, proposal: &ProposedWrite) -> Option<&TokenClaim> {
+        let claims = TokenClaim::all_of(proposal).into_iter();
+        let mut backed = claims.filter_map(|claim| Some(&self.get(claim.id)?.claim));
+        backed.find(|claim| claim.dot.is_none())
     }
 
     /// Takes back an attempt of this node that nobody can accept any more.

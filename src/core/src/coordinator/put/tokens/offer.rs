@@ -12,6 +12,7 @@ use crate::coordinator::request::PutRequest;
 use crate::coordinator::token::{DECIDERS, TokenId};
 use crate::limits::resolving::UPDATES_PER_CALL_MAX;
 use crate::names::RequestId;
+use crate::replica::votes::proposal::ProposedWrite;
 use bytes::Bytes;
 
 /// The terms on which a replica write may be stored. Its request id names the attempt.
@@ -86,7 +87,7 @@ impl Offer {
         self.deciders.iter().for_each(|it| writer.fixed(*it));
         encode_claims(&self.claims, &mut writer);
         writer.optional(self.after, |(token, attempt), writer| {
-            encode_id(token, writer);
+            token.encode(writer);
             writer.fixed(attempt.life);
             writer.number(attempt.count);
         });
@@ -100,7 +101,7 @@ impl Offer {
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let after = |reader: &mut Reader| {
-            let token = decode_id(reader)?;
+            let token = TokenId::decode(reader)?;
             let life = reader.fixed()?;
             let count = reader.number()?;
             Ok((token, RequestId { life, count }))
@@ -130,6 +131,34 @@ impl TokenClaim {
     /// Contexts, quorums and times may differ between attempts.
     pub fn is_for(&self, request: &PutRequest) -> bool {
         request.has_content(self.content ^ u32::from(request.version.is_tombstone()))
+    }
+
+    /// As a proposal holds them.
+    pub fn encode_all(claims: &[Self]) -> Bytes {
+        let mut writer = Writer::default();
+        encode_claims(claims, &mut writer);
+        writer.finish()
+    }
+
+    /// Claims that cannot be read count as none, which costs only the tokens.
+    pub fn all_of(proposal: &ProposedWrite) -> Vec<Self> {
+        decode_claims(&mut Reader::new(proposal.claims.clone())).unwrap_or_default()
+    }
+
+    pub fn encode(&self, writer: &mut Writer) {
+        self.id.encode(writer);
+        writer.number(self.content.into());
+        writer.optional(self.dot, Dot::encode);
+        writer.optional(self.answer.as_deref(), FirstAnswer::encode);
+    }
+
+    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            id: TokenId::decode(reader)?,
+            content: reader.number_max("a hash", u32::MAX as usize)? as u32,
+            dot: reader.optional(Dot::decode)?,
+            answer: reader.optional(FirstAnswer::decode)?.map(Box::new),
+        })
     }
 }
 
@@ -166,39 +195,13 @@ impl From<RefusalCause> for OfferRefusal {
     }
 }
 
-fn encode_id(id: TokenId, writer: &mut Writer) {
-    writer.number(id.at_ms);
-    writer.fixed(id.hash);
-}
-
-fn decode_id(reader: &mut Reader) -> Result<TokenId, DecodeError> {
-    Ok(TokenId {
-        at_ms: reader.number()?,
-        hash: reader.fixed()?,
-    })
-}
-
 fn encode_claims(claims: &[TokenClaim], writer: &mut Writer) {
-    writer.number(claims.len() as u64);
-    for claim in claims {
-        encode_id(claim.id, writer);
-        writer.number(claim.content.into());
-        writer.optional(claim.dot, Dot::encode);
-        writer.optional(claim.answer.as_deref(), FirstAnswer::encode);
-    }
+    writer.list(claims.iter(), |writer, claim| claim.encode(writer));
 }
 
 fn decode_claims(reader: &mut Reader) -> Result<Vec<TokenClaim>, DecodeError> {
     let count = reader.number_max("tokens", UPDATES_PER_CALL_MAX)?;
-    let claim = |_| {
-        Ok(TokenClaim {
-            id: decode_id(reader)?,
-            content: reader.number_max("a hash", u32::MAX as usize)? as u32,
-            dot: reader.optional(Dot::decode)?,
-            answer: reader.optional(FirstAnswer::decode)?.map(Box::new),
-        })
-    };
-    (0..count).map(claim).collect()
+    (0..count).map(|_| TokenClaim::decode(reader)).collect()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //!
 //! Invariant: an ordered write reads the local copy and stores its result in one turn of its key.
 
+mod guarded;
 mod token_outcomes;
 
 use super::consultation::Consultation;
@@ -17,14 +18,18 @@ use super::put_entry::{
 };
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
+use super::put_vote::{await_mandate, vote_basis, voted_key};
 use super::relay::{RelayReport, Relays};
+use super::votes::Votes;
 use super::yielding::YieldedKeys;
 use crate::causality::object::Object;
 use crate::coordinator::forward::{Forward, ForwardStep, Resort};
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::needs::{TurnNeed, is_ordered};
 use crate::coordinator::put::receipts::RecentReceipts;
-use crate::coordinator::put::step::{ClientWrite, PrimariesHeard, PutOrigin, PutRoute, PutStep};
+use crate::coordinator::put::step::{
+    ClientWrite, PrimariesHeard, PutOrigin, PutRoute, PutStep, ReadPurpose,
+};
 use crate::coordinator::put::tokens::offer::RefusalCause;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::warning::Warning;
@@ -52,6 +57,7 @@ pub struct Puts {
     forwards: Forwards,
     held: HeldWrites,
     offers: OpenOffers,
+    votes: Votes,
     dedup: ForwardDedup,
     yielded: YieldedKeys,
     relays: Relays,
@@ -225,7 +231,11 @@ impl Puts {
     fn start_again(&mut self, cx: &mut ShardContext, write: ClientWrite, is_last_resort: bool) {
         match write.origin {
             // With a token, it may have come back only because the primaries were doubted.
-            PutOrigin::Client(client) if !is_last_resort || cx.leaves_doubted(&write.request) => {
+            PutOrigin::Client(client)
+                if !is_last_resort
+                    || cx.leaves_doubted(&write.request)
+                    || cx.passes_doubted(&write.request) =>
+            {
                 self.start(cx, client, write.request, write.deadline)
             }
             _ => self.take(cx, write, is_last_resort),
@@ -275,13 +285,13 @@ impl Puts {
             Some(next) => self.wanted_reads.push_back(*next),
             None => self.step(cx, id, |put| {
                 put.driver
-                    .on_replicas(&found, !read.is_unconfirmed, read.heard())
+                    .on_replicas(&found, read.is_confirmed(), read.heard())
             }),
         }
     }
 
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
-        if self.on_holdup_timer(cx, id) {
+        if self.on_vote_timer(cx, id) || self.on_holdup_timer(cx, id) {
             return;
         }
         if let Some(put) = self.open.get(&id) {
@@ -322,7 +332,9 @@ impl Puts {
             };
             (&put.request().key, stored.map(|stored| &stored.object))
         });
-        own.chain(self.offers.orphans()).chain(
+        let proposed = self.votes.proposals();
+        let proposed = proposed.map(|(key, it)| (key, Some(&it.written.object)));
+        own.chain(self.offers.orphans()).chain(proposed).chain(
             self.relays
                 .writes()
                 .map(|write| (&write.key, Some(&write.object))),
@@ -526,8 +538,9 @@ impl Puts {
             send_requests(cx, id, put);
             let failures = std::mem::take(&mut put.driver.failures);
             if !failures.is_empty() {
+                let basis = vote_basis(put);
                 for (write, error) in failures {
-                    self.refuse(cx, write, error);
+                    self.refuse(cx, basis.clone(), write, error);
                 }
                 continue;
             }
@@ -554,20 +567,23 @@ impl Puts {
                     cx.ask_guest((id, number), *question, sender, until);
                     Ok(PutStep::Wait)
                 }
-                PutStep::ReadReplicas(purpose) => match Consultation::plan(cx, id, put, purpose) {
-                    Some(read) => {
-                        self.wanted_reads.push_back(read);
-                        Ok(PutStep::Wait)
+                PutStep::ReadReplicas(purpose) => {
+                    let next = match Consultation::plan(cx, id, put, purpose) {
+                        Some(read) => {
+                            self.wanted_reads.push_back(read);
+                            PutStep::Wait
+                        }
+                        None => {
+                            let is_confirmed = !put.driver.is_unconfirmed();
+                            let (nothing, heard) = (Object::default(), PrimariesHeard::Few);
+                            put.driver.on_replicas(&nothing, is_confirmed, heard)
+                        }
+                    };
+                    if purpose == ReadPurpose::Vote {
+                        self.enrol(cx, id);
                     }
-                    None => {
-                        let is_confirmed = !put.driver.is_unconfirmed();
-                        Ok(put.driver.on_replicas(
-                            &Object::default(),
-                            is_confirmed,
-                            PrimariesHeard::Few,
-                        ))
-                    }
-                },
+                    Ok(next)
+                }
                 PutStep::ReadLocal if !has_key(&mut self.queues, id, put, now) => Ok(PutStep::Wait),
                 PutStep::ReadLocal | PutStep::Store(_)
                     if self.offers.holds_up(put, &cx.backings) =>
@@ -577,6 +593,9 @@ impl Puts {
                 }
                 PutStep::ReadLocal => match put.driver.take_due_read() {
                     Some(step) => Ok(step),
+                    None if let Some(step) = await_mandate(cx, id, put, &mut self.votes) => {
+                        Ok(step)
+                    }
                     None => read_local(
                         cx,
                         id,
@@ -587,6 +606,9 @@ impl Puts {
                         &self.offers,
                     ),
                 },
+                PutStep::Store(write) if put.vote.is_some() => {
+                    self.propose(cx, id, *write, record.take())
+                }
                 PutStep::Store(write) if has_token => {
                     offer(cx, id, put, *write, record.take(), &mut self.offers)
                 }
@@ -599,7 +621,12 @@ impl Puts {
                     &mut self.receipts,
                     &mut self.relays,
                 ),
-                PutStep::Resend(dot) => resend(cx, id, put, dot, &mut self.relays),
+                PutStep::Resend(dot) => {
+                    if let Some(voted) = voted_key(put) {
+                        self.votes.leave(cx, &voted, id);
+                    }
+                    resend(cx, id, put, dot, &mut self.relays)
+                }
                 PutStep::Answer => Ok(answer(cx, id, put, None)),
                 PutStep::StartOver => {
                     for write in self.take_writes(cx, id) {
@@ -608,8 +635,9 @@ impl Puts {
                     return;
                 }
                 PutStep::Fail(error) if has_token && error.is_verdict() => {
+                    let basis = vote_basis(put);
                     for write in self.take_writes(cx, id) {
-                        self.refuse(cx, write, error.clone());
+                        self.refuse(cx, basis.clone(), write, error.clone());
                     }
                     return;
                 }
@@ -689,6 +717,9 @@ impl Puts {
         cx.in_flight.close(id);
         cx.store.disk_mut().release(&DiskWaiter::Put(id));
         self.queues.leave_room(&put.request().key, id);
+        if let Some(voted) = voted_key(&put) {
+            self.votes.leave(cx, &voted, id);
+        }
         Some(put)
     }
 }

@@ -11,6 +11,7 @@ use crate::coordinator::request::PutError;
 use crate::limits::tokens::{OFFER_PROBE_MS, OFFER_TRIES_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::requests::put_plan::PutPlan;
+use crate::machine::requests::put_vote::VoteBasis;
 use crate::machine::requests::tokens::sending::{
     commit, offer_refusal, send_offer, store_accepted,
 };
@@ -166,8 +167,16 @@ impl Puts {
     }
 
     /// Tells a client of an error, if need be after its token has been spent on it.
-    pub(super) fn refuse(&mut self, cx: &mut ShardContext, write: ClientWrite, error: PutError) {
-        if let Some((write, error)) = offer_refusal(cx, write, error, &mut self.offers) {
+    pub(super) fn refuse(
+        &mut self,
+        cx: &mut ShardContext,
+        basis: Option<VoteBasis>,
+        write: ClientWrite,
+        error: PutError,
+    ) {
+        if let Some(basis) = basis {
+            self.refuse_guarded(cx, basis, write, error);
+        } else if let Some((write, error)) = offer_refusal(cx, write, error, &mut self.offers) {
             reply(cx, write.origin, Err(error));
         }
     }
@@ -297,7 +306,7 @@ impl Puts {
         }
     }
 
-    fn unpark(&mut self, cx: &mut ShardContext, key: &Key, is_stuck: bool) {
+    pub(super) fn unpark(&mut self, cx: &mut ShardContext, key: &Key, is_stuck: bool) {
         if !self.offers.release_parked(key, is_stuck) {
             return;
         }

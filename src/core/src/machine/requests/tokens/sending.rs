@@ -36,6 +36,9 @@ pub fn doubts_deciders(cx: &mut ShardContext, request: &PutRequest) -> Result<bo
         return Ok(false); // Another attempt is found, not offered again.
     }
     let plan = PutPlan::new(cx, request)?;
+    if plan.is_guarded() {
+        return Ok(false); // Its voters decide.
+    }
     let needed = plan.needed();
     let Some(deciders) = plan.deciders().filter(|_| needed.answers > 1) else {
         let why = "it needs three primaries, and a w of 2 or more";
@@ -102,7 +105,7 @@ pub fn offer(
         return Ok(PutStep::StartOver);
     };
     let is_ordered = put.tokens.is_ordered
-        && (request.is_guarded() || (!plan.is_local() && used.tries < ORDERED_TRIES_MAX));
+        && (request.is_exclusive() || (!plan.is_local() && used.tries < ORDERED_TRIES_MAX));
     let is_outdated = match &put.tokens.basis {
         Basis::Exactly(seen) => is_ordered && !seen.has_seen(&record.object),
         Basis::Undermined => true,

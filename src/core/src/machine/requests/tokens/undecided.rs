@@ -51,6 +51,14 @@ struct OfferLine {
     is_stuck: bool,
     /// Writes wait for them in the key's queue.
     has_parked: bool,
+    /// A guarded write has the key's next dot, and waits for its vote. Others wait too, to spare the key's clock a new actor.
+    is_held: bool,
+}
+
+impl OfferLine {
+    fn has_ended(&self) -> bool {
+        self.offers.is_empty() && !self.is_held
+    }
 }
 
 impl OpenOffers {
@@ -88,7 +96,10 @@ impl OpenOffers {
             return false;
         };
         if put.tokens.may_build_on_offers {
-            line.is_closed || line.has_parked || backings.of(put.request()).is_some()
+            line.is_closed
+                || line.is_held
+                || line.has_parked
+                || backings.of(put.request()).is_some()
         } else {
             !(line.is_stuck && may_overtake(put))
         }
@@ -124,6 +135,18 @@ impl OpenOffers {
         self.open.insert(id, Box::new(offer));
     }
 
+    /// Has the key's writes wait for a proposal, until `release_line`.
+    pub fn hold_line(&mut self, key: &Key) {
+        self.lines.entry(key.clone()).or_default().is_held = true;
+    }
+
+    /// Call `release_parked` afterwards.
+    pub fn release_line(&mut self, key: &Key) {
+        if let Some(line) = self.lines.get_mut(key) {
+            line.is_held = false;
+        }
+    }
+
     /// Lets no further offer build on those of this key.
     pub fn close_line(&mut self, key: &Key) {
         if let Some(line) = self.lines.get_mut(key) {
@@ -157,7 +180,7 @@ impl OpenOffers {
         let offer = self.open.remove(&id)?;
         if let Some(line) = self.lines.get_mut(&offer.key) {
             line.offers.retain(|other| *other != id);
-            if line.offers.is_empty() && !line.has_parked {
+            if line.has_ended() && !line.has_parked {
                 self.lines.remove(&offer.key);
             }
         }
@@ -167,7 +190,7 @@ impl OpenOffers {
     /// Whether the puts that wait for a key go on: if its offers have ended, or `is_stuck`. Those that still have to wait park again.
     pub fn release_parked(&mut self, key: &Key, is_stuck: bool) -> bool {
         match self.lines.get_mut(key) {
-            Some(line) if line.offers.is_empty() => self.lines.remove(key).is_some(),
+            Some(line) if line.has_ended() => self.lines.remove(key).is_some(),
             Some(line) if is_stuck => {
                 line.is_stuck = true;
                 std::mem::take(&mut line.has_parked)
@@ -179,5 +202,5 @@ impl OpenOffers {
 
 /// A write that needs no peer's consent must not wait for a silent one (invariant 2).
 pub fn may_overtake(put: &PutCoordinator) -> bool {
-    put.request().terms.token.is_none() && !put.request().is_guarded()
+    put.request().terms.token.is_none() && !put.request().is_exclusive()
 }

@@ -173,8 +173,9 @@ fn removal_holds_although_only_a_hint_has_its_target() {
 
 #[test]
 fn guarded_save_fails_instead_of_being_deferred() {
-    let mut desk = list(Some(ValidatorLevel::Writes));
+    let mut desk = list(None);
     let held = desk.save_apart(2, json!({ "jam": 1 }));
+    desk.guard(ValidatorLevel::Writes);
     assert!(matches!(
         desk.save(&held, json!({ "jam": null })),
         Err(PutError::NotStored(_))

@@ -1,0 +1,131 @@
+//! Guarded writes while the link between two of three nodes is down (`docs/conditions.md`).
+
+use crate::harness::{Harness, Node, error_info, getting, putting, texts, until};
+use crate::plugins::scripts::{PATIENT, push};
+use rejoin_wire::proto::v1 as proto;
+use tonic::Status;
+
+/// Enough for each node to be the first primary of some.
+const KEYS: usize = 12;
+const NEVER_BELOW_ZERO: &str = r#"export const validates = "stored";
+export function validate(next) {
+  if (next < 0) throw new Error("sold out");
+}"#;
+
+/// The nodes of a cluster in which the first two no longer reach each other.
+async fn with_one_link_down(harness: &Harness) -> Vec<Node> {
+    harness.all_agree().await;
+    let nodes = harness.nodes().await;
+    harness.cluster.links().cut(0, 1);
+    tokio::join!(nodes[0].reaches(1), nodes[1].reaches(1));
+    nodes
+}
+
+/// Repeats a write that has a request id until it succeeds or is refused for the given reason.
+async fn succeeds<T>(refusal: &str, write: impl AsyncFn() -> Result<T, Status>) -> bool {
+    let mut outcome = None;
+    until("the write has a definite outcome", async || {
+        outcome = match write().await {
+            Ok(_) => Some(true),
+            Err(status) => (error_info(&status).0 == refusal).then_some(false),
+        };
+        outcome.is_some()
+    })
+    .await;
+    outcome == Some(true)
+}
+
+async fn add(node: &Node, key: &str, amount: i32, id: &str) -> bool {
+    let request = proto::ApplyRequest {
+        bucket: "stock".to_owned(),
+        key: key.to_owned().into(),
+        operation: format!(r#"{{"increment":{amount}}}"#).into(),
+        request_id: id.to_owned().into(),
+        ..proto::ApplyRequest::default()
+    };
+    let connection = &node.connection;
+    succeeds("REFUSED_BY_VALIDATOR", async || {
+        let request = connection.request(request.clone());
+        connection.kv().apply(request).await
+    })
+    .await
+}
+
+/// What the node that reaches both others reads from all three.
+async fn read(nodes: &[Node], bucket: &str, key: &str) -> Vec<String> {
+    let request = proto::GetRequest {
+        r: Some(3),
+        ..getting(bucket, key)
+    };
+    texts(&nodes[2].try_get(request).await.expect("the get"))
+}
+
+#[tokio::test]
+async fn with_one_link_down_a_lease_has_one_holder() {
+    let harness = Harness::of(3).await;
+    harness.edit("bucket create leases").await;
+    let nodes = with_one_link_down(&harness).await;
+    for number in 0..KEYS {
+        let key = format!("lease-{number}");
+        let take = async |node: &Node, holder: &str| {
+            let request = proto::PutRequest {
+                condition: proto::Condition::IfAbsent.into(),
+                request_id: holder.to_owned().into(),
+                ..putting("leases", &key, holder)
+            };
+            succeeds("CONDITION_FAILED", async || {
+                node.try_put(request.clone()).await
+            })
+            .await
+        };
+        let holder = match tokio::join!(take(&nodes[0], "a"), take(&nodes[1], "b")) {
+            (true, false) => "a",
+            (false, true) => "b",
+            both => panic!("{key}: {both:?}"),
+        };
+        assert_eq!(read(&nodes, "leases", &key).await, [holder]);
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn with_one_link_down_the_last_item_is_sold_once() {
+    let harness = Harness::of(3).await;
+    push(&harness, "stock.js", NEVER_BELOW_ZERO).await;
+    let validated = "--validator stock --validator-limit wall=2s";
+    let create = format!("bucket create stock --type counter {PATIENT} {validated}");
+    harness.edit(&create).await;
+    let nodes = with_one_link_down(&harness).await;
+    for number in 0..KEYS {
+        let key = format!("item-{number}");
+        assert!(add(&nodes[2], &key, 1, "auto:delivery").await);
+        // Ids of this kind leave it to the validator to guard the writes.
+        let (first, second) = tokio::join!(
+            add(&nodes[0], &key, -1, "auto:a"),
+            add(&nodes[1], &key, -1, "auto:b")
+        );
+        assert_ne!(first, second, "{key}");
+        assert_eq!(read(&nodes, "stock", &key).await, ["0"]);
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn with_one_link_down_a_repeated_increment_counts_once() {
+    let harness = Harness::of(3).await;
+    let create = format!("bucket create stock --type counter {PATIENT}");
+    harness.edit(&create).await;
+    let nodes = with_one_link_down(&harness).await;
+    for number in 0..KEYS {
+        let key = format!("item-{number}");
+        let (first, second) = tokio::join!(
+            add(&nodes[0], &key, 5, "delivery"),
+            add(&nodes[1], &key, 5, "delivery")
+        );
+        assert!(first && second, "{key}");
+        assert_eq!(read(&nodes, "stock", &key).await, ["5"]);
+    }
+    harness.end().await;
+}
