@@ -14,6 +14,8 @@ use tokio::process::Command;
 const EARLIER: &str = r#"{"at":"2024-01-15 12:00:00+00:00","text":"earlier"}"#;
 const LATER: &str = r#"{"at":"2024-01-15 10:00:00-05:00","text":"later"}"#;
 const RELEASED_NEWEST: &[u8] = include_bytes!("../../golden-plugins/newest.wasm.gz");
+/// A validator to which the same release gave the level `writes`.
+const RELEASED_ORDERS: &[u8] = include_bytes!("../../golden-plugins/orders.wasm.gz");
 const LIMIT: &str = r#"console.log("loaded");
 export const cases = [{ name: "too large", next: 11, refused: true }];
 export function validate(next, { params }) {
@@ -165,7 +167,7 @@ async fn inspect_shows_the_active_source_unless_a_version_is_named() {
 async fn released_script_gets_the_new_engine_on_request_and_shows_what_changes() {
     let harness = with_released_script().await;
     let node = harness.node(0).await;
-    let source = rejoin_sandbox::script::source_of(&released_script())
+    let source = rejoin_sandbox::script::source_of(&unpacked(RELEASED_NEWEST))
         .unwrap()
         .to_owned();
 
@@ -251,9 +253,42 @@ async fn cluster_upgrades_a_released_script_once_and_names_the_buckets_that_it_l
     harness.end().await;
 }
 
-fn released_script() -> Vec<u8> {
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn released_validator_of_writes_goes_on_taking_blind_puts_and_judges_their_merge() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    node.push(unpacked(RELEASED_ORDERS).into()).await;
+    let create = "bucket create orders --n 1 --validator orders --validator-limit wall=2s";
+    harness.edit(create).await;
+    harness
+        .logs(0, "would refuse puts that leave siblings")
+        .await;
+    let statuses = [r#"{"status":"paid"}"#, r#"{"status":"shipped"}"#];
+    for status in statuses {
+        node.try_put(putting("orders", "k", status)).await.unwrap();
+    }
+    let warnings = node.status().await.warnings;
+    let is_named = |warning: &String| warning.contains("lets a put leave siblings");
+    assert!(warnings.iter().any(is_named), "{warnings:?}");
+
+    let mixing = r#"export const examples = [{ status: "paid" }, { status: "shipped" }];
+        export const merge = (a, b) => (a.status === b.status ? a : { status: "mixed" });"#;
+    push(&harness, "mixing.js", mixing).await;
+    let bind = format!("bucket set orders --resolver mixing --allow-unlawful {PATIENT}");
+    harness.edit(&bind).await;
+    let found = read(&node, "orders", "k").await;
+    assert_eq!(texts(&found), statuses);
+    assert!(
+        format!("{found:?}").contains("refuses the merged value"),
+        "{found:?}"
+    );
+    harness.end().await;
+}
+
+fn unpacked(released: &[u8]) -> Vec<u8> {
     let mut packed = Vec::new();
-    flate2::read::GzDecoder::new(RELEASED_NEWEST)
+    flate2::read::GzDecoder::new(released)
         .read_to_end(&mut packed)
         .unwrap();
     packed
@@ -268,7 +303,7 @@ async fn with_released_script() -> Harness {
     });
     harness.restart(0).await;
     let node = harness.node(0).await;
-    node.push(released_script().into()).await;
+    node.push(unpacked(RELEASED_NEWEST).into()).await;
     let create = format!("bucket create notes --n 1 --resolver newest {PATIENT}");
     harness.edit(&create).await;
     for value in [EARLIER, LATER] {

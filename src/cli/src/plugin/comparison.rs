@@ -461,7 +461,7 @@ fn changed_inputs(old: &Contender, new: &Contender) -> Vec<String> {
     if old.validator.is_some() && before.sight.sees_writes() != after.sight.sees_writes() {
         let [before, after] = [before.sight, after.sight].map(|sight| {
             if sight.sees_writes() {
-                "all that is stored (which includes deletes, and needs R primaries)"
+                "all that is stored (which includes deletes, and needs a majority of the primaries)"
             } else {
                 "new values"
             }

@@ -225,7 +225,7 @@ impl LawReport {
             remarks.push(format!("warning: {warning}"));
         }
         if self.sight.sees_writes() {
-            remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs R primaries, and is refused if it would leave siblings (level `stored`)".to_owned());
+            remarks.push("validator: it sees whole writes, deletes included, so a write to its bucket needs a majority of the key's primaries (level `stored`)".to_owned());
         }
         if self.keeps_growing {
             remarks.push("warning: a value grows each time that it is merged with itself, so keys will fill up; drop what is there twice".to_owned());

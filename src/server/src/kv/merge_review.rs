@@ -1,7 +1,7 @@
 //! Shows a validator of the level `views` what a read has merged, before the reader gets it.
 //!
-//! Such a validator has judged each write alone, so two values that it has accepted can merge into one that it refuses. Gets, scans
-//! and feeds all pass through here.
+//! Such a validator has judged each write alone, so two values that it has accepted can merge into one that it refuses. The same
+//! holds for a former `writes` validator, whose puts may leave siblings. Gets, scans and feeds all pass through here.
 //!
 //! Invariant: a reader gets a merge only if the validator has accepted it, or if it holds history that the validator refuses anyway
 //! and has no siblings to show instead (invariant 10).
@@ -10,7 +10,7 @@ use super::view::{failed, of_failure};
 use crate::node::Node;
 use crate::plugins::host::PluginHost;
 use crate::status;
-use rejoin_core::bucket::{Binding, Properties, ValidatorMode};
+use rejoin_core::bucket::{Binding, Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::Resolved;
@@ -52,14 +52,18 @@ impl MergeReview {
         let snapshot = node.membership.peek();
         let properties = snapshot.catalog.bucket(bucket)?;
         properties.validator.as_ref()?;
+        let level = snapshot.catalog.validator_level(properties);
         if properties.validator_mode == ValidatorMode::Warn
-            || snapshot.catalog.validator_level(properties).sees_writes()
+            || (level.sees_writes() && level != ValidatorLevel::Writes)
             || (is_raw && properties.is_typed())
         {
             return None;
         }
         let mut properties = snapshot.catalog.restricted(properties);
         snapshot.apply_plugin_facts(&mut properties);
+        if level.sees_writes() && !properties.has_unguarded_siblings() {
+            return None;
+        }
         Some(Self {
             validator: properties.validator.clone()?,
             stored_name: properties.stored_name(bucket),

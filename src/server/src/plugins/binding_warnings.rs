@@ -124,6 +124,14 @@ impl BindingChecks<'_> {
                 let reads_states = new_sight == ValidatorLevel::Bytes && after.is_typed();
                 (reads_states && old_sight != new_sight).then_some("views")
             };
+            let mut effective = before.clone();
+            effective.validator_level = old_sight;
+            if effective.has_unguarded_siblings()
+                && new_sight.sees_writes()
+                && new_sight != old_sight
+            {
+                warnings.push(format!("unlike {earlier}, {plugin} refuses a put that would leave siblings; have your clients put with the context of a get"));
+            }
             if let Some(loss) = loss {
                 warnings.push(format!("unlike {earlier}, {plugin} does not see {loss}; check what it declares as `validates`"));
             }

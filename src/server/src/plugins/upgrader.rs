@@ -121,6 +121,11 @@ impl PluginUpgrader {
                 "an operator has gone back from the newer version",
             ));
         }
+        if self.would_refuse_siblings(properties, plugin.digest, successor) {
+            return Err(Status::aborted(
+                "the newer version would refuse puts that leave siblings, which the bucket's clients may send",
+            ));
+        }
         if let Some(trial) =
             RefusalTrial::new(&host.node, bucket, properties, plugin.digest, successor)
         {
@@ -147,6 +152,17 @@ impl PluginUpgrader {
             ..proto::ActivateRequest::default()
         };
         activate(host, request).await.map(drop)
+    }
+
+    fn would_refuse_siblings(&self, bucket: &Properties, old: Digest, new: Digest) -> bool {
+        let node = &self.host.node;
+        let mut effective = bucket.clone();
+        node.snapshot().apply_plugin_facts(&mut effective);
+        let catalog = node.membership.catalog();
+        let mut validator = bucket.validator.iter();
+        validator.any(|it| it.digest == old)
+            && effective.has_unguarded_siblings()
+            && catalog.plugin(new).is_none_or(|it| it.sight.sees_writes())
     }
 }
 
