@@ -19,6 +19,8 @@ pub struct Predecessors {
     removed: Vec<usize>,
     /// An item that looks new may be a changed one of those.
     may_hide_change: bool,
+    /// The seen items whose successor is elsewhere and merely shares a value with them, so that it may be a new item.
+    doubtful: Vec<usize>,
 }
 
 /// Which stored item each seen one was.
@@ -46,6 +48,7 @@ pub fn items(json: &str) -> Option<Vec<&str>> {
 pub fn predecessors(seen: &[&str], edited: &[&str], layout: &Layout) -> Predecessors {
     let mut of_edited = equal_items(seen, edited);
     let mut may_hide_change = false;
+    let mut doubtful = Vec::new();
     match layout {
         Layout::Keyed(id, _) => {
             let id_of = |item| fields(item)?.get(&**id).copied();
@@ -53,7 +56,15 @@ pub fn predecessors(seen: &[&str], edited: &[&str], layout: &Layout) -> Predeces
         }
         Layout::Set => {}
         _ => {
+            let (changed_old, changed) = unpaired(&of_edited, seen.len());
             pair_by_unique_fields(&mut of_edited, seen, edited);
+            let guesses = changed
+                .iter()
+                .filter_map(|new| Some((of_edited[*new]?, *new)));
+            if changed_old != changed || guesses.clone().any(|(old, new)| old != new) {
+                let guesses = guesses.filter(|(old, new)| !is_same_item(seen[*old], edited[*new]));
+                doubtful.extend(guesses.map(|(old, _)| old));
+            }
             let (old, new) = unpaired(&of_edited, seen.len());
             if old == new {
                 new.into_iter()
@@ -67,6 +78,7 @@ pub fn predecessors(seen: &[&str], edited: &[&str], layout: &Layout) -> Predeces
         removed: unpaired(&of_edited, seen.len()).0,
         of_edited,
         may_hide_change,
+        doubtful,
     }
 }
 
@@ -80,13 +92,16 @@ impl Predecessors {
 
     /// Whether another pairing would store something else. `original` gives the stored text of a seen item.
     pub fn is_unclear<'a>(&self, seen: &[&'a str], original: impl Fn(usize) -> &'a str) -> bool {
-        if self.removed.is_empty() {
-            return false;
-        }
         let has_hidden_part = |old: &usize| {
             seen[*old].starts_with(['{', '['])
                 && !rejoin_json::read_alike(seen[*old].as_bytes(), original(*old).as_bytes())
         };
+        if self.doubtful.iter().any(has_hidden_part) {
+            return true;
+        }
+        if self.removed.is_empty() {
+            return false;
+        }
         if self.may_hide_change && self.removed.iter().any(has_hidden_part) {
             return true;
         }
@@ -126,6 +141,17 @@ pub fn origins(stored: &[&str], seen: &[&str], touched: &[usize]) -> Option<Orig
         return None;
     }
     Some(Origins { of_seen, is_guess })
+}
+
+/// Whether two objects have the same `id`, or the later has all the values of the earlier apart from booleans.
+fn is_same_item(earlier: &str, later: &str) -> bool {
+    let [earlier, later] = [earlier, later].map(|item| fields(item).unwrap_or_default());
+    match earlier.get("id") {
+        Some(id) => later.get("id") == Some(id),
+        None => earlier.iter().all(|(name, value)| {
+            ["true", "false"].contains(value) || later.get(name) == Some(value)
+        }),
+    }
 }
 
 /// Whether they are equal, or are objects whose common fields are.

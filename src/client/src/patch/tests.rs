@@ -113,6 +113,21 @@ fn unclear_pairing_fails_only_if_it_matters() {
 }
 
 #[test]
+fn new_item_does_not_inherit_from_a_removed_one_that_shares_a_value() {
+    let stored = r#"[{"n":"a","role":1,"key":1},{"n":"b","role":2,"key":2}]"#;
+    let seen = r#"[{"n":"a","role":1},{"n":"b","role":2}]"#;
+    let replaced = r#"[{"n":"b","role":2},{"n":"c","role":1}]"#;
+    assert_eq!(
+        patched([stored, seen, replaced]),
+        Err(UnclearPart(String::new()))
+    );
+    assert_eq!(patched([seen, seen, replaced]).unwrap(), replaced);
+    let renamed = r#"[{"n":"c","role":1},{"n":"b","role":2}]"#;
+    let kept = patched([stored, seen, renamed]).unwrap();
+    assert!(kept.contains(r#""key":1"#), "{kept}");
+}
+
+#[test]
 fn items_that_the_type_drops_stay_unless_they_repeat_a_removed_one() {
     assert_eq!(
         patched([
