@@ -131,7 +131,7 @@ impl Consultation {
             };
             own.enough = Some(enough);
         }
-        let own = Some(own).filter(|_| purpose != ReadPurpose::Vote);
+        let own = (purpose != ReadPurpose::Vote).then_some(own);
         if scope.remote.is_empty() || !may_have_missed_zones(cx, put, &scope.remote) {
             return own;
         }
