@@ -23,13 +23,14 @@ def start_all_but_last(cluster: Cluster, binary: Path, members: int) -> None:
     first.lines(f"bucket create upgraded-plain {quorums}")
     first.lines(f"bucket create upgraded-edits {quorums} --edits")
     cluster.settle()
-    use_features(first, "early")
+    # One of two members is no majority, so it takes only the clients' own kind of request id.
+    use_features(first, "early", "put" if members > 2 else "auto:put")
 
 
-def use_features(node: Node, key: str) -> None:
+def use_features(node: Node, key: str, request_id: str = "put") -> None:
     """Nothing here is tried again, because it has to work at once."""
     path = f"upgraded-plain/keys/{key}"
-    replies = [node.request("PUT", path, b"once", idempotency_key="put") for _ in range(2)]
+    replies = [node.request("PUT", path, b"once", idempotency_key=request_id) for _ in range(2)]
     require(replies[1].headers["Idempotent-Replayed"], f"{node.name} ignores a request id after the upgrade")
     require_equal(path, node.texts("upgraded-plain", key), ["once"])
 

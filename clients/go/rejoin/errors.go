@@ -24,7 +24,7 @@ var (
 	ErrUnavailable = errors.New("nothing was stored, a retry is safe")
 	// ErrUnknownOutcome means that the write may be stored, now or later. Either no repeat with its write token found
 	// out in time, or it had no token, and a repeat would have been a second write.
-	ErrUnknownOutcome = errors.New("the write may be stored: get the key before writing it again")
+	ErrUnknownOutcome = errors.New("the write may be stored, even after a get has missed it: repeat it only with the same request id, or if a second write does no harm")
 	// ErrSiblings means that one value was asked for, and the key has several. Nothing was stored.
 	ErrSiblings = errors.New("use Read.Values, pass a merge function, or bind a resolver to the bucket")
 )

@@ -44,7 +44,7 @@ export class UnavailableError extends RejoinError {
   readonly outcome = "not-stored";
 }
 
-/** The write may be stored, now or later. Sending it again would be a second write: get the key first. */
+/** The write may be stored, now or later. Sending it again without the same request id would be a second write. */
 export class UnknownOutcomeError extends RejoinError {
   override readonly name = "UnknownOutcomeError";
   readonly outcome = "unknown";
@@ -56,7 +56,9 @@ export class UnknownOutcomeError extends RejoinError {
   readonly #details: ErrorDetails;
 
   constructor(details: ErrorDetails) {
-    super({ ...details, message: `${details.message}; the write may be stored: read before you write again` });
+    const advice = "repeat it only with the same request id, or if a second write does no harm";
+    const message = `${details.message}; the write may be stored, even after a get has missed it: ${advice}`;
+    super({ ...details, message });
     this.#details = details;
   }
 

@@ -13,7 +13,7 @@ pub enum Error {
     NotStored { reason: String, message: String },
     /// The put may be stored, now or later. Not retried: a second one would be a second write. Get the key first.
     #[error(
-        "the outcome is unknown: {message}, asked at {node}; the write may be stored: get the key before writing it again"
+        "the outcome is unknown: {message}, asked at {node}; the write may be stored, even after a get has missed it: repeat it only with the same request id, or if a second write does no harm"
     )]
     UnknownOutcome { node: String, message: String },
     /// No node answered the get in time. Nothing was changed; a retry is safe.

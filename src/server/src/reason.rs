@@ -83,7 +83,7 @@ macro_rules! reasons {
 // Variant = "NAME", [gRPC codes], [outcomes], the retry hint unless the code gives it, "Meaning.", "What to do.";
 reasons! {
     "Availability and load" {
-        OutcomeUnknown = "OUTCOME_UNKNOWN", [DeadlineExceeded], [Unknown], Elsewhere, "The write began, but too few replicas acknowledged it in time.", "Get the key, and write again if your value is missing.";
+        OutcomeUnknown = "OUTCOME_UNKNOWN", [DeadlineExceeded], [Unknown], Elsewhere, "The write began, but too few replicas acknowledged it in time.", "Send it again with the same request id. A get can miss a write that takes effect later.";
         NotStored = "NOT_STORED", [Unavailable], [NotStored], Elsewhere, "The write could not begin, usually because too few replicas are reachable, or because its deadline passed while it waited at the node.", "Retry, or lower `w` or `pw`.";
         TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], Elsewhere, "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
         TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], Elsewhere, "Fewer than PR primaries answered a read, or no majority of them can take a [guarded write](conditions.md#the-guarantee).", "Retry. For a read, you can lower `pr`.";

@@ -221,6 +221,7 @@ async fn a_condition_that_cannot_be_checked_stores_nothing() {
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     let (reason, metadata) = error_info(&status);
     assert_eq!(reason, "TOO_FEW_PRIMARIES");
+    assert!(status.message().contains("cannot be reached"), "{status}");
     assert_eq!(metadata["outcome"], "not-stored");
     let record = nodes[first].record("notes", "key").await;
     assert!(record.siblings.is_empty(), "nothing was stored");

@@ -66,7 +66,10 @@ class UnavailableError(RejoinError):
 class UnknownOutcomeError(RejoinError):
     """The write may be stored, now or later. Sending it again as a new request would be a second write."""
 
-    _advice = "; the write may be stored: get the key before writing it again"
+    _advice = (
+        "; the write may be stored, even after a get has missed it:"
+        " repeat it only with the same request id, or if a second write does no harm"
+    )
 
     request_id: bytes | None = None
     """That of an operation. Passing it to another attempt counts once in an `exact` bucket, and elsewhere only if the

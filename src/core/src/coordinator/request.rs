@@ -537,7 +537,7 @@ pub enum PutError {
     DiskFull(String),
     /// It may be stored, now or later.
     #[error(
-        "the outcome is unknown: {acknowledged} of {needed} needed replicas acknowledged, {reason}; the write may be stored: get the key before writing it again"
+        "the outcome is unknown: {acknowledged} of {needed} needed replicas acknowledged, {reason}; the write may be stored, even after a get has missed it: repeat it only with the same request id, or if a second write does no harm"
     )]
     Unknown {
         acknowledged: usize,
@@ -546,7 +546,7 @@ pub enum PutError {
     },
     /// It may be stored, now or later, and the coordinator that counts the acknowledgements did not reply.
     #[error(
-        "the outcome is unknown: {reason}; the write may be stored: get the key before writing it again"
+        "the outcome is unknown: {reason}; the write may be stored, even after a get has missed it: repeat it only with the same request id, or if a second write does no harm"
     )]
     Unheard { reason: String },
     /// No other attempt with the write's token is or will be stored either.

@@ -15,6 +15,7 @@ use crate::coordinator::token::{TokenId, WriteToken};
 use crate::limits::votes::{VOTE_FAILURES_MAX, VOTE_PAUSE_MS_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
+use crate::machine::context::peer_state::PeerState;
 use crate::names::{Millis, NodeId, RequestId};
 use crate::replica::disk::waiter::{DiskWaiter, ReadClass};
 use crate::replica::layout::ReplicaRole;
@@ -576,9 +577,18 @@ fn shortage(cx: &ShardContext, canvass: &Canvass) -> PutError {
     }
     let silent = tally.with(Vote::Awaited).filter(|_| tally.can_win());
     let missing = tally.with(Vote::Skipped).chain(tally.with(Vote::Failed));
-    let missing = Vec::from_iter(missing.chain(silent).map(|(_, node)| node.as_str()));
+    let cause = |(_, node): (usize, &NodeId)| {
+        if cx.peers.state(node) != PeerState::Answering {
+            format!("{node} cannot be reached")
+        } else if cx.view.placement().open_refills().contains_key(node) {
+            format!("{node} has no vote until its refill has heard from all other nodes")
+        } else {
+            format!("{node} is not ready")
+        }
+    };
+    let causes = Vec::from_iter(missing.chain(silent).map(cause));
     Rejection::TooFewPrimaries.error(format!(
-        "nothing was stored: this write depends on what the key holds, so it needs a majority of the key's primaries, and {} cannot take part; retry",
-        missing.join(", ")
+        "nothing was stored: a write with a condition, a request id or a validator needs a majority of the key's primaries, but {}; retry, and start or replace a node that stays down",
+        causes.join(", and ")
     ))
 }
