@@ -192,6 +192,8 @@ async fn inexact_retry_counts_on_both_sides_of_a_partition() {
 }
 
 /// Cuts off the first primary. Each side takes an operation of its own, and one that the other side takes too.
+///
+/// The ids are of the clients' own kind. One that the user chose would need a majority, unless the bucket is exact.
 async fn count_across_a_partition(properties: proto::Properties, total: &str) {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
@@ -201,7 +203,7 @@ async fn count_across_a_partition(properties: proto::Properties, total: &str) {
     let [first, second, third] = primaries(&harness, bucket, "key").await;
     let send = |id: &str, w| proto::ApplyRequest {
         w: Some(w),
-        ..operation(bucket, ONE, id)
+        ..operation(bucket, ONE, &format!("auto:{id}"))
     };
     apply(&nodes[third], send("before", 3)).await;
     harness.cluster.isolate(first);
