@@ -107,7 +107,8 @@ mod tests {
     #[test]
     fn later_versions_keep_the_number_of_each_order() {
         let mut actors = ActorSource::new(Incarnation(1));
-        let (global, zone) = (VoteOrder::GLOBAL, VoteOrder::of_zone("north"));
+        let global = VoteOrder::GLOBAL;
+        let zone = VoteOrder::of_zone("north");
         let mut object = Object::default();
         for order in [Some(global), Some(zone), None, Some(global), None] {
             let mut version = Version::tombstone(0);

@@ -575,7 +575,8 @@ impl Puts {
                         }
                         None => {
                             let is_confirmed = !put.driver.is_unconfirmed();
-                            let (nothing, heard) = (Object::default(), PrimariesHeard::Few);
+                            let nothing = Object::default();
+                            let heard = PrimariesHeard::Few;
                             put.driver.on_replicas(&nothing, is_confirmed, heard)
                         }
                     };

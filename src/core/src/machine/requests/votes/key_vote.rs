@@ -394,7 +394,8 @@ impl KeyVote {
         let written = &proposal.written;
         let is_own = |own: &OwnProposal| own.proposal.written.dot == written.dot;
         if !self.own.as_ref().is_some_and(is_own) {
-            let (key, object) = (&self.voted.key, written.object.clone());
+            let key = &self.voted.key;
+            let object = written.object.clone();
             cx.write_base(&ReplicaRole::Home, key, object, &written.replaced)?;
             cx.backings.learn_all(proposal);
             desk.report(VoteReport::Chosen {
@@ -422,7 +423,8 @@ impl KeyVote {
         let Some(own) = &self.own else {
             return Ok(());
         };
-        let (key, written) = (&self.voted.key, &own.proposal.written);
+        let key = &self.voted.key;
+        let written = &own.proposal.written;
         match fate(cx, &own.proposal, decided) {
             ProposalFate::Open => {}
             ProposalFate::Lost => self.end_own(cx, desk, true),
