@@ -237,11 +237,18 @@ impl HintDelivery {
 }
 
 /// The home of a hint; or all primaries, if the home no longer keeps the partition.
+///
+/// A primary that was given up is left out. Waiting for it would repeat the delivery, so the others would go on counting as
+/// behind, and a refill from them could hold up the very move that replaces it.
 fn recipients(view: &ShardView, hint: &Hint) -> Vec<NodeId> {
     let placement = view.placement();
     match view.n_of(&hint.key) {
         Some(n) if !placement.keeps(hint.partition, n, &hint.home) => {
-            placement.primaries(hint.partition, n)
+            let mut primaries = placement.primaries(hint.partition, n);
+            if primaries.iter().any(|node| !placement.is_dead(node)) {
+                primaries.retain(|node| !placement.is_dead(node));
+            }
+            primaries
         }
         _ => vec![hint.home.clone()],
     }
