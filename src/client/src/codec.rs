@@ -1,6 +1,7 @@
 //! Reads a document as the application's type, and makes the document to store from the application's value.
 
 use crate::error::Error;
+use crate::finite::FiniteCheck;
 use crate::patch::{Patch, UnclearPart};
 use rejoin_edits::Layout;
 use serde::Serialize;
@@ -9,7 +10,11 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 pub fn encode<T: Serialize>(value: &T) -> Result<String, Error> {
-    serde_json::to_string(value).map_err(unfit)
+    let json = serde_json::to_string(value).map_err(unfit)?;
+    if json.contains("null") {
+        value.serialize(FiniteCheck).map_err(unfit)?;
+    }
+    Ok(json)
 }
 
 pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Error> {
@@ -211,6 +216,17 @@ mod tests {
         );
         let refusal = after(r#"{"ratio":1.5}"#, |it| it.ratio = f64::NAN).unwrap_err();
         assert!(refusal.to_string().contains("BAD_VALUE"), "{refusal}");
+    }
+
+    #[test]
+    fn number_that_json_cannot_hold_is_refused_and_not_stored_as_null() {
+        assert_eq!(encode(&[None, Some(1.5)]).unwrap(), "[null,1.5]");
+        for number in [f64::NAN, f64::INFINITY] {
+            let value = BTreeMap::from([("ratios", vec![(1, Some(number))])]);
+            let refusal = encode(&value).unwrap_err().to_string();
+            assert!(refusal.contains("BAD_VALUE"), "{refusal}");
+        }
+        assert!(encode(&Ok::<_, ()>(f32::NEG_INFINITY)).is_err());
     }
 
     #[test]

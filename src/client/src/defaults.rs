@@ -17,8 +17,9 @@ const SHORT_BYTES: usize = 1024;
 /// An object with more fields is taken for a map, none of whose members is required.
 const RECORD_FIELDS_MAX: usize = 32;
 
-#[derive(Clone, Default)]
-struct Place {
+#[derive(Clone)]
+struct Place<'l> {
+    layout: &'l Layout,
     /// Into the outline.
     pointer: String,
     /// The names and ids that lead to it in the document, as JSON.
@@ -27,7 +28,7 @@ struct Place {
 
 /// By the name of each field that may have a default, the objects that have it.
 #[derive(Default)]
-struct Candidates(BTreeMap<String, Vec<Place>>);
+struct Candidates<'l>(BTreeMap<String, Vec<Place<'l>>>);
 
 /// The `defaults` of a save, or None if it has none. `show` decodes a document, and encodes it again.
 pub fn find(
@@ -40,7 +41,12 @@ pub fn find(
         return None;
     }
     let mut candidates = Candidates::default();
-    let outline = candidates.outline(from, to, layout, &Place::default())?;
+    let root = Place {
+        layout,
+        pointer: String::new(),
+        steps: Vec::new(),
+    };
+    let outline = candidates.outline(from, to, &root)?;
     let trials = TRIAL_BYTES_MAX / outline.to_string().len();
     if candidates.0.is_empty() || trials < 2 {
         return None;
@@ -63,9 +69,13 @@ pub fn find(
 }
 
 fn note_equal(whole: &Value, shown: &Value, at: &Place, paths: &mut BTreeSet<String>) {
+    let path = || format!("[{}]", at.steps.join(","));
     match (whole.pointer(&at.pointer), shown.pointer(&at.pointer)) {
         (Some(one), Some(other)) if one == other => {
-            paths.insert(format!("[{}]", at.steps.join(",")));
+            paths.insert(path());
+        }
+        (Some(_), Some(default)) if has_members(default, at.layout) => {
+            paths.insert(format!(r#"{{"path":{},"default":{default}}}"#, path()));
         }
         (Some(Value::Object(fields)), Some(Value::Object(_))) => {
             for name in fields.keys() {
@@ -76,32 +86,28 @@ fn note_equal(whole: &Value, shown: &Value, at: &Place, paths: &mut BTreeSet<Str
     }
 }
 
-impl Candidates {
-    fn outline(
-        &mut self,
-        from: Option<&str>,
-        to: &str,
-        layout: &Layout,
-        at: &Place,
-    ) -> Option<Value> {
-        match (layout, from) {
+fn has_members(value: &Value, layout: &Layout) -> bool {
+    match (value, layout) {
+        (Value::Array(items), Layout::Set | Layout::Keyed(..)) => !items.is_empty(),
+        (Value::Object(fields), Layout::Each(_)) => !fields.is_empty(),
+        _ => false,
+    }
+}
+
+impl<'l> Candidates<'l> {
+    fn outline(&mut self, from: Option<&str>, to: &str, at: &Place<'l>) -> Option<Value> {
+        match (at.layout, from) {
             _ if from == Some(to) => shortened(to),
-            _ if to.starts_with('{') => self.outline_fields(from, to, layout, at),
-            (Layout::Keyed(id, inner), _) if to.starts_with('[') => {
-                self.outline_items(from, to, id, inner, at)
+            _ if to.starts_with('{') => self.outline_fields(from, to, at),
+            (Layout::Keyed(id, _), _) if to.starts_with('[') => {
+                self.outline_items(from, to, id, at)
             }
             (_, Some(_)) => shortened(to),
             (_, None) => serde_json::from_str(to).ok(),
         }
     }
 
-    fn outline_fields(
-        &mut self,
-        from: Option<&str>,
-        to: &str,
-        layout: &Layout,
-        at: &Place,
-    ) -> Option<Value> {
+    fn outline_fields(&mut self, from: Option<&str>, to: &str, at: &Place<'l>) -> Option<Value> {
         let old = from.and_then(fields);
         let new = fields(to)?;
         let mut outline = Map::new();
@@ -113,7 +119,7 @@ impl Candidates {
             if before.is_none_or(|before| before == "null" && value.starts_with('{')) {
                 self.0.entry(name.clone()).or_default().push(at.clone());
             }
-            let part = self.outline(before, value, layout.child(name), &at.field(name))?;
+            let part = self.outline(before, value, &at.field(name))?;
             outline.insert(name.clone(), part);
         }
         Some(outline.into())
@@ -124,8 +130,7 @@ impl Candidates {
         from: Option<&str>,
         to: &str,
         id: &str,
-        layout: &Layout,
-        at: &Place,
+        at: &Place<'l>,
     ) -> Option<Value> {
         let old = HashSet::<&str>::from_iter(from.and_then(items).unwrap_or_default());
         let new = items(to)?;
@@ -137,7 +142,7 @@ impl Candidates {
         for item in new.iter().filter(|item| !old.contains(*item)) {
             let id = id_of(item)?;
             let place = at.within(&outline.len().to_string(), id.to_owned());
-            outline.push(self.outline(changed.get(&Some(id)).copied(), item, layout, &place)?);
+            outline.push(self.outline(changed.get(&Some(id)).copied(), item, &place)?);
         }
         if outline.is_empty() {
             return shortened(to);
@@ -146,13 +151,14 @@ impl Candidates {
     }
 }
 
-impl Place {
+impl Place<'_> {
     fn field(&self, name: &str) -> Self {
         self.within(name, Value::from(name).to_string())
     }
 
     fn within(&self, name: &str, json: String) -> Self {
         Self {
+            layout: self.layout.child(name),
             pointer: self.pointer.clone() + &step(name),
             steps: [&self.steps[..], &[json]].concat(),
         }
@@ -217,6 +223,23 @@ mod tests {
         let from = json!({ "title": "t", "items": [] });
         let to = json!({ "title": "t", "items": [], "address": { "city": "Oslo", "zip": "" } });
         assert_eq!(found(&from, &to).unwrap(), r#"[["address","zip"]]"#);
+    }
+
+    #[test]
+    fn changed_collection_is_named_with_the_default_that_it_started_from() {
+        #[derive(Serialize, Deserialize)]
+        struct Mail {
+            #[serde(default = "inbox")]
+            tags: Vec<String>,
+        }
+        fn inbox() -> Vec<String> {
+            vec!["inbox".to_owned()]
+        }
+        let layout = Layout::parse(br#"{"fields":{"tags":"set"}}"#).unwrap();
+        assert_eq!(
+            defaults::<Mail>(Some("{}"), r#"{"tags":["done"]}"#, &layout).unwrap(),
+            r#"[{"path":["tags"],"default":["inbox"]}]"#
+        );
     }
 
     #[test]

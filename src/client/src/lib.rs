@@ -56,6 +56,7 @@ mod description;
 mod descriptions;
 mod document;
 pub mod error;
+mod finite;
 mod lateness;
 pub mod listing;
 mod liveness;

@@ -12,19 +12,56 @@ use rejoin_json::Json;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// For the parts of `to` that these paths name, each as the names of its fields and the ids of its items.
-///
-/// A path counts only if the save `dot` has added its last field. Any other value there is one that the writer has set.
+/// A field that its writer's type has filled in.
+#[derive(Debug, Clone, Copy)]
+pub struct SuppliedField<'j, 'a> {
+    /// The names of the fields and the ids of the items that lead to it.
+    pub path: &'j [Json<'a>],
+    /// What the type supplied, if the writer has changed it since.
+    pub default: Option<&'j Json<'a>>,
+}
+
+impl<'j, 'a> SuppliedField<'j, 'a> {
+    /// Reads the `defaults` of a save. Each is a path, or `{"path": PATH, "default": VALUE}`.
+    pub fn parse_all(defaults: &'j Json<'a>) -> Option<Vec<Self>> {
+        let Json::Array(entries) = defaults else {
+            return None;
+        };
+        entries.iter().map(Self::parse).collect()
+    }
+
+    fn parse(entry: &'j Json<'a>) -> Option<Self> {
+        match entry {
+            Json::Array(path) if !path.is_empty() => Some(Self {
+                path,
+                default: None,
+            }),
+            Json::Object(fields) if fields.len() == 2 => {
+                let field = |wanted| fields.iter().find(|(name, _)| name == wanted);
+                let path @ Json::Array(_) = &field("path")?.1 else {
+                    return None;
+                };
+                Some(Self {
+                    default: Some(&field("default")?.1),
+                    ..Self::parse(path)?
+                })
+            }
+            _ => None,
+        }
+    }
+}
+
+/// For these parts of `to`. One counts only if the save `dot` has added it: any other value there is one that the writer has set.
 pub fn set_aside_at(
     node: &mut FieldNode,
     to: &Json,
-    paths: &[&[Json]],
+    fields: &[SuppliedField],
     dot: SaveDot,
     layout: &Layout,
 ) {
-    if paths.iter().any(|path| path.is_empty()) {
+    if let Some(field) = fields.iter().find(|field| field.path.is_empty()) {
         if find(&node.additions, dot).is_some_and(|own| own.content == Addition::Written) {
-            set_aside(node, to, dot, layout);
+            set_aside(node, field.default.unwrap_or(to), dot, layout);
         }
         return;
     }
@@ -32,17 +69,20 @@ pub fn set_aside_at(
         return;
     };
     let mut onward = BTreeMap::<_, Vec<_>>::new();
-    for (step, rest) in paths.iter().filter_map(|path| path.split_first()) {
-        if let Some(name) = split.name_of_step(step) {
+    for field in fields {
+        if let [step, path @ ..] = field.path
+            && let Some(name) = split.name_of_step(step)
+        {
+            let rest = SuppliedField { path, ..*field };
             onward.entry(name).or_default().push(rest);
         }
     }
     node.open(&split, |other| other == dot);
     let members = BTreeMap::from_iter(split.members(to).unwrap_or_default());
     for child in &mut node.children {
-        if let Some((paths, member)) = onward.get(&child.name).zip(members.get(&child.name)) {
+        if let Some((fields, member)) = onward.get(&child.name).zip(members.get(&child.name)) {
             let inner = layout.child(&child.name);
-            set_aside_at(child, member, paths, dot, inner);
+            set_aside_at(child, member, fields, dot, inner);
         }
     }
 }
@@ -63,7 +103,8 @@ pub fn set_aside(node: &mut FieldNode, default: &Json, dot: SaveDot, layout: &La
     if find(&node.values, dot).is_none_or(|own| own.content.split() != Some(&split)) {
         return;
     }
-    let is_known_list = split != Split::Fields && node.values.len() > 1;
+    let is_collection = split != Split::Fields || matches!(layout, Layout::Each(_));
+    let is_known_collection = is_collection && node.values.len() > 1;
     let defaults = BTreeMap::from_iter(members);
     for child in &mut node.children {
         let Some(default) = defaults.get(&child.name) else {
@@ -74,7 +115,7 @@ pub fn set_aside(node: &mut FieldNode, default: &Json, dot: SaveDot, layout: &La
             if has_only_defaults(child) {
                 child.additions.clear();
             }
-        } else if is_known_list && child.values.len() == 1 && has_value(child, default, dot) {
+        } else if is_known_collection && child.values.len() == 1 && has_value(child, default, dot) {
             // An earlier creator has removed it.
             child.additions.clear();
         } else {

@@ -3,7 +3,7 @@
 //! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
 
 use crate::cautions::{Caution, Cautions};
-use crate::defaults;
+use crate::defaults::{self, SuppliedField};
 use crate::deferral::{Deferral, carry_out};
 use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
 use crate::encoding::{self, Damaged, StoredDocument};
@@ -166,15 +166,15 @@ impl<'a> Document<'a> {
         self.prune();
     }
 
-    /// Completes the save `dot`, whose writer's type has filled in the parts of `to` at these paths.
+    /// Completes the save `dot`, whose writer's type has filled in these parts of `to`.
     pub fn set_defaults_aside_at(
         &mut self,
         to: &Json,
-        paths: &[&[Json]],
+        fields: &[SuppliedField],
         dot: SaveDot,
         layout: &Layout,
     ) {
-        defaults::set_aside_at(&mut self.root, to, paths, dot, layout);
+        defaults::set_aside_at(&mut self.root, to, fields, dot, layout);
         self.prune();
     }
 

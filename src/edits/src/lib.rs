@@ -20,6 +20,7 @@ mod view;
 
 pub use cautions::{Caution, CautionKind};
 pub use conflicts::{Conflict, conflicts, decide, narrow};
+pub use defaults::SuppliedField;
 pub use difference::{DocumentEdit, DocumentError};
 pub use document::{Document, Save, Saved};
 pub use encoding::{Damaged, StoredDocument, Summary};

@@ -2,8 +2,7 @@
 
 use crate::replica::{Base, Replica, json};
 use crate::results::LAYOUT;
-use rejoin_edits::{Document, Layout, Save};
-use rejoin_json::Json;
+use rejoin_edits::{Document, Layout, Save, SuppliedField};
 
 const DEFAULTS: &str =
     r#"{"size":12,"note":"","box":{"a":0,"b":0},"tags":["inbox"],"items":[{"id":1,"n":0,"m":0}]}"#;
@@ -94,15 +93,9 @@ fn two_values_that_were_both_set_still_conflict() {
 }
 
 pub fn set_aside_at(document: &mut Document, save: Save, layout: &Layout, to: &str, paths: &str) {
-    fn items<'j, 'a>(list: &'j Json<'a>) -> &'j [Json<'a>] {
-        let Json::Array(items) = list else {
-            panic!("not a list");
-        };
-        items
-    }
     let paths = json(paths);
-    let paths = Vec::from_iter(items(&paths).iter().map(items));
-    document.set_defaults_aside_at(&json(to), &paths, save.dot, layout);
+    let fields = SuppliedField::parse_all(&paths).unwrap();
+    document.set_defaults_aside_at(&json(to), &fields, save.dot, layout);
 }
 
 /// The siblings after two concurrent saves, each a `to` with its `defaults`. They are the same at one node, and across a partition.
@@ -165,4 +158,62 @@ fn path_to_a_field_that_the_save_has_not_added_changes_nothing() {
         [[r#"{"size":2}"#, paths], [r#"{"size":3}"#, "[]"]],
     );
     assert_eq!(siblings, [r#"{"size":2}"#, r#"{"size":3}"#]);
+}
+
+#[test]
+fn member_that_one_writer_removed_from_a_supplied_collection_stays_removed() {
+    let cases = [
+        [
+            "tags",
+            r#"["a","b"]"#,
+            r#"["b"]"#,
+            r#"["a","b","c"]"#,
+            r#"["b","c"]"#,
+        ],
+        [
+            "stock",
+            r#"{"a":1,"b":1}"#,
+            r#"{"b":1}"#,
+            r#"{"a":1,"b":1,"c":1}"#,
+            r#"{"b":1,"c":1}"#,
+        ],
+        [
+            "items",
+            r#"[{"id":1}]"#,
+            "[]",
+            r#"[{"id":1},{"id":2}]"#,
+            r#"[{"id":2}]"#,
+        ],
+    ];
+    for [name, default, removed, added, merged] in cases {
+        let with = |value| format!(r#"{{"{name}":{value},"title":"t"}}"#);
+        let defaults = format!(r#"[{{"path":["{name}"],"default":{default}}}]"#);
+        for values in [[removed, added], [added, removed]] {
+            let mut replica = Replica::new(1, LAYOUT);
+            replica.update(r#"{"title":"t"}"#);
+            let start = replica.read();
+            for to in values.map(with) {
+                replica.save_then(&mut start.clone(), Some(&to), |document, save, layout| {
+                    set_aside_at(document, save, layout, &to, &defaults);
+                });
+            }
+            let found = replica.read().documents;
+            let found = Vec::from_iter(found.iter().map(|text| json(text).canonical()));
+            assert_eq!(found, [with(merged)], "{values:?}");
+        }
+    }
+}
+
+#[test]
+fn malformed_defaults_are_not_read() {
+    for text in [
+        "{}",
+        "[[]]",
+        "[1]",
+        r#"[{"path":["a"]}]"#,
+        r#"[{"path":[],"default":1}]"#,
+        r#"[{"path":["a"],"value":1}]"#,
+    ] {
+        assert!(SuppliedField::parse_all(&json(text)).is_none(), "{text}");
+    }
 }

@@ -24,6 +24,7 @@ use crate::limits::edits::{
 };
 use rejoin_edits::{
     Document, DocumentEdit, DocumentError, Layout, Save, Saved, SeenSaves, StoredDocument,
+    SuppliedField,
 };
 use rejoin_json::Json;
 use std::sync::Arc;
@@ -224,18 +225,12 @@ impl<'a> Drafting<'a> {
         }
         let malformed = || {
             refused(
-                r#"`defaults` must be an array of paths into `to`, such as [["address", "zip"]]"#,
+                r#"`defaults` must be an array of paths into `to`, such as [["address", "zip"]], or of objects with a `path` and a `default`"#,
             )
         };
-        let Json::Array(paths) = parse("`defaults`", text)? else {
-            return Err(malformed());
-        };
-        let paths = paths.iter().map(|path| match path {
-            Json::Array(steps) if !steps.is_empty() => Ok(&steps[..]),
-            _ => Err(malformed()),
-        });
-        let paths: Vec<_> = paths.collect::<Result<_, _>>()?;
-        document.set_defaults_aside_at(to, &paths, self.dot.into(), self.layout);
+        let defaults = parse("`defaults`", text)?;
+        let fields = SuppliedField::parse_all(&defaults).ok_or_else(malformed)?;
+        document.set_defaults_aside_at(to, &fields, self.dot.into(), self.layout);
         Ok(())
     }
 
