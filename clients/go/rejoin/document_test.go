@@ -3,6 +3,7 @@
 package rejoin
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -121,4 +122,56 @@ func TestAnUpdateWorksWithAWrongDescription(t *testing.T) {
 			expect(t, `{"b":1}`)(string(read.Values[0].Data), nil)
 		})
 	}
+}
+
+type mail struct {
+	Tags   []string       `json:"tags,omitempty"`
+	Limits map[string]int `json:"limits"`
+}
+
+func (m *mail) UnmarshalJSON(document []byte) error {
+	type plain mail
+	read := plain{Tags: []string{"a", "b"}}
+	err := json.Unmarshal(document, &read)
+	if read.Limits == nil {
+		read.Limits = map[string]int{"a": 1, "b": 2}
+	}
+	*m = mail(read)
+	return err
+}
+
+func TestARemovedDefaultMemberStaysRemovedBesideAConcurrentAddition(t *testing.T) {
+	ctx, client, plain := newBucket(t, nil)
+	plugin, err := client.PushScript(ctx, "mail.js", []byte(`import { record, each, union, latest } from "rejoin";
+		export const merge = record({ tags: union, limits: each(latest) }, latest);`))
+	must(t, err)
+	bucket := client.Bucket(plain.name + "-mail")
+	must(t, client.CreateBucket(ctx, bucket.name, &rejoinpb.Properties{
+		Edits: proto.Bool(true), W: proto.Uint32(3), Resolver: &rejoinpb.Binding{Plugin: plugin.Digest},
+	}))
+	for key, first := range map[string]int{"removal first": 0, "addition first": 1} {
+		_, err = bucket.Put(ctx, key, []byte(`{"title":"t"}`))
+		must(t, err)
+		var documents [2]*Document[mail]
+		for index := range documents {
+			documents[index], err = OpenAs[mail](ctx, bucket, key)
+			must(t, err)
+		}
+		remover, adder := &documents[0].Value, &documents[1].Value
+		remover.Tags = remover.Tags[1:]
+		delete(remover.Limits, "a")
+		adder.Tags = append(adder.Tags, "c")
+		adder.Limits["c"] = 3
+		must(t, documents[first].Save(ctx))
+		must(t, documents[1-first].Save(ctx))
+		merged, err := OpenAs[mail](ctx, bucket, key)
+		must(t, err)
+		slices.Sort(merged.Value.Tags)
+		expect(t, "{[b c] map[b:2 c:3]}")(merged.Value, nil)
+	}
+}
+
+func TestAnEmptiedListIsNamedWithItsDefaultAlthoughTheTypeOmitsIt(t *testing.T) {
+	found := findDefaults[mail](`{}`, `{"tags":[]}`, parseLayout(`{"fields":{"tags":"set"}}`))
+	expect(t, `[{"path":["tags"],"default":["a","b"]}]`)(found, nil)
 }

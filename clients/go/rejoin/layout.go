@@ -46,6 +46,11 @@ func (l layout) isList() bool {
 	return l.isSet() || l.part("by").declared != nil
 }
 
+// isMap says that an object here has any keys.
+func (l layout) isMap() bool {
+	return l.part("each").declared != nil
+}
+
 // idOf is absent if the array has no ids, or the item lacks its own.
 func (l layout) idOf(item jsonText) jsonText {
 	if name, hasIDs := l.part("by").declared.(string); hasIDs {
