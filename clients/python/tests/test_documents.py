@@ -836,3 +836,55 @@ def test_a_number_that_pydantic_would_write_as_null_is_not_sent(stored: str, num
         with pytest.raises(ValueError, match="JSON"):
             save(document)
         assert not store.saves
+
+
+class Holder(pydantic.BaseModel):
+    parts: dict[str, list[Any]] = {}
+
+
+class Extras(pydantic.BaseModel, extra="allow"):
+    pass
+
+
+@pytest.mark.parametrize("number", [float("inf"), float("nan")])
+def test_nor_is_such_a_number_of_a_model_inside_an_untyped_field(number: float) -> None:
+    held = (Anything(part=number), Anything(part=(None, number)), Extras.model_validate({"extra": {number}}))
+    for inner in (*held, pydantic.RootModel[Any]([number])):
+        for model, name, new in (
+            (Anything, "part", inner),
+            (Extras, "extra", inner),
+            (Holder, "parts", {"a": [inner]}),
+        ):
+            document, store = opened('{"part":{"part":null,"inner":null}}', model)
+            setattr(document.value, name, new)
+            with pytest.raises(ValueError, match="JSON"):
+                save(document)
+            assert not store.saves
+    document, store = opened("{}", Anything)
+    document.value.part = Anything(part=[None, 0.5])
+    save(document)
+    assert store.to == '{"part":{"part":[null,0.5],"inner":null}}'
+
+
+@dataclass
+class Prices:
+    a: float = 0.5
+    b: float = 0.5
+    history: list[float] = field(default_factory=list)
+
+
+class PydanticPrices(pydantic.BaseModel):
+    a: float = 0.5
+    b: float = 0.5
+    history: list[float] = []
+
+
+@pytest.mark.parametrize("model", [None, Prices, PydanticPrices])
+@pytest.mark.parametrize("number", [LONG, "1.00000000000000000001"])
+def test_a_copied_number_keeps_its_digits_but_an_equal_new_one_takes_none(model: Any, number: str) -> None:
+    document, store = opened(f'{{"a":{number},"b":2,"history":[{number}4]}}', model)
+    fields = vars(document.value) if model else document.value
+    fields["b"] = fields["a"]
+    fields["history"] += [fields["history"][0], float(number)]
+    save(document)
+    assert store.to == f'{{"a":{number},"b":{number},"history":[{number}4,{number}4,{float(number)}]}}'

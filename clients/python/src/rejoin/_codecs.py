@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeVar
 from rejoin._concealed import may_conceal
 from rejoin._dataclasses import reader, write
 from rejoin._exact_json import Json
+from rejoin._non_finite import has_untyped_part, with_non_finite
 
 T = TypeVar("T")
 
@@ -58,7 +59,8 @@ def codec_for(model: type[Any] | None) -> Codec[Any]:
 
         def encode(value: Any) -> Json:
             serializer = _with_infinities(model.__pydantic_serializer__)
-            return serializer.to_python(value, mode="json", by_alias=True, round_trip=True, warnings=False)
+            tree = serializer.to_python(value, mode="json", by_alias=True, round_trip=True, warnings=False)
+            return with_non_finite(value, tree) if has_untyped_part(model) else tree  # type: ignore[arg-type]
 
     elif isinstance(model, type) and dataclasses.is_dataclass(model):
         read, encode = reader(model), write

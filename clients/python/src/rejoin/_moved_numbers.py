@@ -1,17 +1,50 @@
-"""Gives a number that the application has moved the digits that a `float` has lost.
+"""Gives a number that the application has moved or copied the digits that a `float` has lost.
 
-Invariant: a new number takes digits only from one that the same save removes or overwrites.
+Invariant: a new number takes digits only from the very `float` that it is a copy of, or from a number that the same
+save removes or overwrites.
 """
 
+import struct
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 
 from rejoin._errors import RefusedError
-from rejoin._exact_json import Json
+from rejoin._exact_json import Json, fingerprint
 
 # A float holds every integer up to this one.
 _EXACT_MAX = 2**53
+# Searching a document for more numbers than this costs as much as walking it.
+_SEARCHES_MAX = 64
+
+
+def with_copied_digits(tree: Json, seen: Json, edited: Json, added: Sequence[Json]) -> Json:
+    """`tree` is exact, and was made from `edited`. `added` are its new parts.
+
+    Reading a document makes a `float` for each number, so one that is in two places of `edited` was copied.
+    """
+    numbers = set(_floats(list(added)))
+    if not numbers or not _may_hold(seen, numbers):
+        return tree
+    literals: dict[int, bytes | int] = {}
+    copies = []
+    waiting = [(tree, edited)]
+    while waiting:
+        part, own = waiting.pop()
+        for step in _shared_steps(part, own):
+            if not isinstance(number := own[step], float):
+                if isinstance(part[step], dict | list):
+                    waiting.append((part[step], number))
+            elif number not in numbers:
+                continue
+            elif isinstance(part[step], float):
+                copies.append((part, step, id(number)))
+            elif isinstance(part[step], bytes | int) and number in map(float, _literals(part[step])):
+                literals[id(number)] = part[step]
+    # Only new parts hold floats, and those share nothing with the stored tree.
+    for part, step, identity in copies:
+        part[step] = literals.get(identity, part[step])
+    return tree
 
 
 def with_moved_digits(tree: Json, dropped: Sequence[Json]) -> Json:
@@ -35,6 +68,27 @@ def with_moved_digits(tree: Json, dropped: Sequence[Json]) -> Json:
         return literal
 
     return restored(tree) if rounded else tree
+
+
+def _may_hold(tree: Json, numbers: set[float]) -> bool:
+    if len(numbers) > _SEARCHES_MAX or (marshalled := fingerprint(tree)) is None:
+        return True
+    return any(struct.pack("<d", number) in marshalled for number in numbers)
+
+
+def _shared_steps(part: Json, own: Json) -> Iterable[str | int]:
+    if isinstance(part, dict) and isinstance(own, dict):
+        return part.keys() & own.keys()
+    is_list = isinstance(part, list) and isinstance(own, list | tuple)
+    return range(len(part)) if is_list and len(part) == len(own) else ()
+
+
+def _floats(part: Json) -> Iterator[float]:
+    if isinstance(part, float):
+        yield part
+    elif isinstance(part, dict | list):
+        for item in part.values() if isinstance(part, dict) else part:
+            yield from _floats(item)
 
 
 def _literals(part: Json) -> Iterator[bytes]:

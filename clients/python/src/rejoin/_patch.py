@@ -17,7 +17,7 @@ from decimal import Decimal
 from rejoin._errors import RefusedError
 from rejoin._exact_json import Json, Path, at, differing, fingerprint, plain
 from rejoin._layout import Layout
-from rejoin._moved_numbers import with_moved_digits
+from rejoin._moved_numbers import with_copied_digits, with_moved_digits
 from rejoin._origins import find_origins, is_in_place, spelling_free
 from rejoin._pairing import Pairing, is_same_item
 from rejoin._records import Objects
@@ -50,9 +50,12 @@ class Patch:
 
     _dropped: list[Json] = field(default_factory=list)
     """The stored parts that were removed or overwritten."""
+    _added: list[Json] = field(default_factory=list)
+    """The parts that are stored as the type writes them."""
 
     def document(self, stored: Json, seen: Json, edited: Json, layout: Layout) -> Json:
-        return with_moved_digits(self.value(stored, seen, edited, layout), self._dropped)
+        tree = self.value(stored, seen, edited, layout)
+        return with_moved_digits(with_copied_digits(tree, seen, edited, self._added), self._dropped)
 
     def lost_change(self, read_back: Callable[[], Json]) -> RefusedError | None:
         """`read_back` gives the result as the type shows it, and is called only if a change is in doubt."""
@@ -89,6 +92,7 @@ class Patch:
         if seen == written and _key(seen) == _key(written):
             return stored
         self._dropped.append(stored)
+        self._added.append(written)
         return written
 
     def _object(self, stored: Json, seen: Json, edited: Json, layout: Layout, path: Path) -> Json:
@@ -208,7 +212,8 @@ class Patch:
 
         def item(index: int) -> Json:
             if index not in sources:
-                return plain(edited[index])
+                self._added.append(written := plain(edited[index]))
+                return written
             if index in untouched:
                 return stored_at(sources[index])
             return self.value(
