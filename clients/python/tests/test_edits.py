@@ -3,7 +3,8 @@
 import asyncio
 import os
 import threading
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Any
 from uuid import uuid4
 
 import pytest
@@ -81,3 +82,29 @@ def test_the_blocking_client_runs_the_programs_code_in_the_calling_thread() -> N
             bucket.update("k", refuse)
         assert bucket.open("k", Note).value == Note("saved")
     assert threads == {threading.current_thread()}
+
+
+@dataclass
+class Mail:
+    title: str = ""
+    tags: list[Any] = field(default_factory=lambda: ["a", 2**63 + 1])
+    limits: dict[str, int] = field(default_factory=lambda: {"a": 1, "b": 2})
+
+
+@pytest.mark.parametrize("is_removal_first", [True, False])
+def test_a_removed_default_member_stays_removed_beside_a_concurrent_addition(is_removal_first: bool) -> None:
+    rule = """import { record, each, union, latest } from "rejoin";
+        export const merge = record({ tags: union, limits: each(latest) }, latest);"""
+    with rejoin.connect(NODES, tls=TLS, timeout=60) as client:
+        bucket = client.bucket(uuid4().hex)
+        client.create_bucket(bucket.name, edits=True, w=3, resolver=client.push_script("mail.js", rule).digest)
+        bucket.put("k", '{"title":"t"}')
+        remover, adder = bucket.open("k", Mail), bucket.open("k", Mail)
+        remover.value.tags.pop()
+        del remover.value.limits["a"]
+        adder.value.tags.append("c")
+        adder.value.limits["c"] = 3
+        for document in (remover, adder) if is_removal_first else (adder, remover):
+            document.save()
+        merged = bucket.open("k", Mail).value
+        assert (set(merged.tags), merged.limits) == ({"a", "c"}, {"b": 2, "c": 3})

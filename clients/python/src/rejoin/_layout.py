@@ -26,6 +26,12 @@ class Layout:
     def id_field(self) -> str | None:
         return self._parts.get("by")
 
+    def is_collection(self, value: Json) -> bool:
+        """Whether the bucket merges this value as a list or a map, member by member."""
+        if isinstance(value, list):
+            return self.is_set or self.id_field is not None
+        return isinstance(value, dict) and "each" in self._parts
+
     @property
     def items(self) -> Layout:
         return Layout(self._parts.get("items", "auto"))

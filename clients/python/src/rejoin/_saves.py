@@ -57,7 +57,7 @@ class Save:
     is_from_defaults: bool = False
     """Whether the key was missing, and `start` has the defaults of the application's type."""
     defaults: bytes | None = None
-    """The paths in `to` that the type has filled in, as JSON."""
+    """The parts of `to` that the type has filled in, as JSON."""
 
     @property
     def operation(self) -> bytes:
