@@ -93,7 +93,10 @@ export function encodeText<T>(codec: Codec<T>, value: T): string {
   return codec.encode === encodeValue ? encodeJson(value, "value") : text.decode(codec.encode(value));
 }
 
-/** As `encodeText`, for comparing only: a stored document opens even if its value could not be written. */
-export function snapshotOf<T>(codec: Codec<T>, value: T): string {
-  return codec.encode === encodeValue ? (stringify(value) ?? "null") : encodeText(codec, value);
+/**
+ * As `encodeText`, for comparing only: a stored document opens even if its value could not be written. `written` is as for
+ * `stringify`.
+ */
+export function snapshotOf<T>(codec: Codec<T>, value: T, written?: Map<string, string>): string {
+  return codec.encode === encodeValue ? (stringify(value, written) ?? "null") : encodeText(codec, value);
 }

@@ -13,6 +13,8 @@ import { isEquivalent } from "./json-text.ts";
 import * as known from "./known-options.ts";
 import { AUTO, type Layout } from "./layout.ts";
 import type { RequestOptions } from "./nodes.ts";
+import { changedPartsOf } from "./outline.ts";
+import { Splitter } from "./parts.ts";
 import { Base, roundTrip, type Save, sendSave } from "./save.ts";
 import { undoesMerge } from "./stale.ts";
 import { checkOptions } from "./unknown-options.ts";
@@ -23,6 +25,15 @@ export interface DocumentHome<T> {
   bucket: Bucket<string>;
   codec: Codec<T>;
   layout(options: RequestOptions): Promise<Layout>;
+}
+
+/** The save that was made of `value` as it is now, with the work that need not be done again. */
+interface Saved {
+  save: Save;
+  /** It knows the texts of the save. */
+  splitter: Splitter;
+  /** The JSON of each field of `value`. */
+  written: Map<string, string>;
 }
 
 /** Made by `Bucket.open` and `Bucket.restore`. Change `value`, and call `save`. Concurrent calls take turns. */
@@ -184,12 +195,13 @@ export class OpenDocument<T> {
     const suspect = settles ? undefined : this.#suspect;
     const layout = await this.#home.layout(options);
     if (suspect !== undefined && undoesMerge(suspect, this.#base.seen, edited, layout)) throw staleValue();
-    const save = await this.#prepare(edited, layout, options, settles, identities);
+    const splitter = new Splitter();
+    const save = await this.#prepare(edited, layout, options, settles, identities, splitter);
     const applied = await this.#send(save, options, false);
     this.#unread = this.#suspect = undefined;
     this.#shown = { seen: edited, identities };
     // The save is stored, so what follows must not fail it.
-    await this.#onSaved(save, applied, layout, options).catch((error: unknown) => {
+    await this.#onSaved(save, applied, layout, options, splitter).catch((error: unknown) => {
       this.warnings = [...this.warnings, `the merged document could not be read: ${String(error)}`];
     });
     if (this.#base.seen !== edited) this.#unread = edited;
@@ -202,6 +214,7 @@ export class OpenDocument<T> {
     options: WriteOptions,
     settles: boolean,
     identities?: Identities,
+    splitter?: Splitter,
   ): Promise<Save> {
     this.warnings = [];
     if (settles || this.#pending?.edited !== edited) await this.#confirm(options);
@@ -209,17 +222,25 @@ export class OpenDocument<T> {
     const { context, documents, seen } = this.#base;
     const base = new Base(context, settles ? documents : documents.slice(0, 1), seen);
     const shown = this.#shown.seen === seen && !settles ? this.#shown.identities : undefined;
-    return base.save(edited, this.#home.codec, layout, [shown, identities]);
+    return base.save(edited, this.#home.codec, layout, [shown, identities], splitter);
   }
 
-  async #onSaved(save: Save, applied: Applied<string>, layout: Layout, options: WriteOptions): Promise<void> {
+  async #onSaved(
+    save: Save,
+    applied: Applied<string>,
+    layout: Layout,
+    options: WriteOptions,
+    splitter: Splitter,
+  ): Promise<void> {
     const { context, view, siblings } = applied;
-    const isUnchanged = () => snapshotOf(this.#home.codec, this.#value) === save.edited;
+    const isUnchanged = (written?: Saved["written"]) =>
+      snapshotOf(this.#home.codec, this.#value, written) === save.edited;
+    const written: Saved["written"] = new Map();
     try {
       // Without a schema, reading the document back would only give the same value.
       const isKnown = view === save.to && !mayFillIn(this.#home.codec) && !this.#holdsCopies;
       if (view === undefined || isKnown) this.#goOnFrom(new Base(context, [save.to], save.edited));
-      else if (isUnchanged()) this.#show(context, [view], layout, save);
+      else if (isUnchanged(written)) this.#show(context, [view], layout, { save, splitter, written });
     } finally {
       await this.#confirm(options);
     }
@@ -264,18 +285,20 @@ export class OpenDocument<T> {
     });
   }
 
-  /** `saved` is the save that was made of `value` as it is now, if there is one. */
-  #show(context: Context, documents: string[], layout: Layout, saved?: Save): void {
+  #show(context: Context, documents: string[], layout: Layout, saved?: Saved): void {
     const { codec } = this.#home;
     const decode = () => decodeText(codec, documents[0] ?? "{}");
     const [shown, siblings] = [decode(), this.#siblingsOf(documents)];
     // A codec may put the same default objects into every value that it decodes, or even return the same value.
     const empty = this.#tryDecode("{}");
-    const others = () => (mayFillIn(codec) ? [empty, this.#tryDecode(this.#base.documents[0] ?? "{}")] : []);
+    const others = () => (mayFillIn(codec) ? [empty, this.#decodeBase(documents[0], saved)] : []);
     const root = this.#holdsCopies || this.#value === empty ? undefined : this.#value;
-    const merge = new InPlaceMerge(root, others, saved !== undefined && saved.to === documents[0]);
+    const merge = new InPlaceMerge(root, others, saved !== undefined && saved.save.to === documents[0]);
     let value = merge.merge(shown, layout) as T;
-    let seen = (merge.isChanged ? undefined : saved?.edited) ?? snapshotOf(codec, value);
+    // An instance may write what the merge has changed elsewhere, through a private field.
+    const written = value === root && !merge.hasKeptInstance ? saved?.written : undefined;
+    const kept = new Map([...(written ?? [])].filter(([name]) => merge.keptFields.has(name)));
+    let seen = (merge.isChanged ? undefined : saved?.save.edited) ?? snapshotOf(codec, value, kept);
     if (merge.hasKeptInstance && !isEquivalent(seen.trim(), snapshotOf(codec, shown).trim())) {
       value = decode();
       seen = snapshotOf(codec, value);
@@ -293,6 +316,14 @@ export class OpenDocument<T> {
     const { documents, seen } = this.#base;
     const isNeeded = isJsonCodec(this.#home.codec) && !this.#holdsCopies && seen !== documents[0];
     return isNeeded ? identitiesOf(this.#value) : undefined;
+  }
+
+  /** Decodes the document that `value` was made from again, or at least the parts that a merge of `merged` may change. */
+  #decodeBase(merged: string | undefined, saved: Saved | undefined): T | undefined {
+    const stored = this.#base.documents[0] ?? "{}";
+    if (!saved || !isJsonCodec(this.#home.codec)) return this.#tryDecode(stored);
+    const outline = changedPartsOf(stored.trim(), [saved.save.to.trim(), merged?.trim()], saved.splitter);
+    return this.#tryDecode(outline) ?? this.#tryDecode(stored);
   }
 
   #tryDecode(document: string): T | undefined {

@@ -19,6 +19,8 @@ export class InPlaceMerge {
   isChanged = false;
   /** The items that were taken for removed, but may be among those that were taken for new. */
   readonly detached: object[] = [];
+  /** The fields of the root that were equal already. */
+  readonly keptFields = new Set<string>();
   readonly #root: unknown;
   readonly #isOwn: boolean;
   readonly #others: () => unknown[];
@@ -71,7 +73,9 @@ export class InPlaceMerge {
       if (!Object.hasOwn(target, name) && name in target) {
         return Reflect.defineProperty(target, name, Object.getOwnPropertyDescriptor(source, name) ?? {});
       }
-      const merged = this.#merge(target[name], source[name], layoutOfField(layout, name));
+      const isKept = this.#isEqual(target[name], source[name]);
+      if (isKept && target === this.#root) this.keptFields.add(name);
+      const merged = isKept ? target[name] : this.#change(target[name], source[name], layoutOfField(layout, name));
       return (merged === target[name] && name in target) || Reflect.set(target, name, merged);
     };
     return isCleared && Object.keys(source).every(mergeField);

@@ -30,12 +30,19 @@ export function encodeJson(value: unknown, root: string, needsAllFields = false)
 /**
  * As `JSON.stringify`. When V8 meets a `toJSON`, such as that of a `Date`, it starts again on a path that is several times
  * slower. Writing a record field by field confines that to the field.
+ *
+ * `written` has the text of the record's fields that are known to be unchanged, and gains that of the others.
  */
-export function stringify(value: unknown): string | undefined {
+export function stringify(value: unknown, written?: Map<string, string>): string | undefined {
   const isRecord = isContainer(value) && Object.getPrototypeOf(value) === Object.prototype;
   const names = isRecord && !("toJSON" in value) ? Object.keys(value) : undefined;
   if (!names || names.length > SEPARATE_FIELDS_MAX) return JSON.stringify(value);
-  const fields = names.map((name) => JSON.stringify({ [name]: (value as Holder)[name] }).slice(1, -1));
+  const write = (name: string) => JSON.stringify({ [name]: (value as Holder)[name] }).slice(1, -1);
+  const fields = names.map((name) => {
+    const field = written?.get(name) ?? write(name);
+    written?.set(name, field);
+    return field;
+  });
   return `{${fields.filter((field) => field !== "").join()}}`;
 }
 

@@ -15,6 +15,12 @@ export function layoutOfItems(layout: Layout): Layout {
   return typeof layout === "string" ? AUTO : (layout.items ?? AUTO);
 }
 
+/** Whether the bucket merges this value as a list or a map, member by member. */
+export function isCollection(layout: Layout, json: string): boolean {
+  if (json[0] === "[") return layout === "set" || idFieldOf(layout) !== undefined;
+  return json[0] === "{" && typeof layout !== "string" && layout.each !== undefined;
+}
+
 /** The field that tells the items of an array apart, if the layout names one. */
 export function idFieldOf(layout: Layout): string | undefined {
   return typeof layout === "string" ? undefined : layout.by;

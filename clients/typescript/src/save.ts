@@ -24,7 +24,7 @@ export interface Save {
   edited: string;
   /** `from` is no stored document, but the codec's defaults. */
   isFromDefaults: boolean;
-  /** The paths in `to` that the codec has filled in, as JSON. */
+  /** The parts of `to` that the codec has filled in, as JSON. */
   defaults?: string | undefined;
 }
 
@@ -59,8 +59,13 @@ export class Base {
     );
   }
 
-  save<T>(edited: string, codec: Codec<T>, layout: Layout, identities: Place["identities"] = []): Save {
-    const splitter = new Splitter();
+  save<T>(
+    edited: string,
+    codec: Codec<T>,
+    layout: Layout,
+    identities: Place["identities"] = [],
+    splitter = new Splitter(),
+  ): Save {
     const save = this.#change(edited, codec, { layout, identities, splitter });
     if (!mayFillIn(codec) || !(isJsonCodec(codec) || isJson(save.to))) return save;
     const start = (this.documents[0] ?? save.from).trim();

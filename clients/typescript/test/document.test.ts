@@ -7,13 +7,14 @@ import { type Codec, json, text } from "../src/codec.ts";
 import { OpenDocument } from "../src/document.ts";
 import { decodeDump } from "../src/dump.ts";
 import { RefusedError, UnknownOutcomeError } from "../src/errors.ts";
+import type { Layout } from "../src/layout.ts";
 import type { Read } from "../src/values.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: the documents have any shape
 type Any = any;
 
 /** Each save meets the next of `answers`: an error, or the merged document. */
-function open(stored: string | undefined, codec: Codec<Any> = json()) {
+function open(stored: string | undefined, codec: Codec<Any> = json(), layout: Layout = "auto") {
   const answers: (Error | string)[] = [];
   const sent: ({ operation: string } & ApplyOptions)[] = [];
   async function apply(_: unknown, operation: string, options: ApplyOptions) {
@@ -22,7 +23,7 @@ function open(stored: string | undefined, codec: Codec<Any> = json()) {
     if (answer instanceof Error) throw answer;
     return { context: `after${sent.length}`, view: answer };
   }
-  const home = { bucket: { name: "b", apply } as unknown as Bucket<string>, codec, layout: async () => "auto" };
+  const home = { bucket: { name: "b", apply } as unknown as Bucket<string>, codec, layout: async () => layout };
   const read = { kind: stored ? "value" : "absent", value: stored, context: "read" } as Read<string>;
   const restore = (dump: string, type = codec) => OpenDocument.restore({ ...home, codec: type }, decodeDump("b", dump));
   const document = OpenDocument.open(home, text.encode("k"), read);
@@ -145,6 +146,57 @@ test("frozen and shared objects are replaced, and not changed", async () => {
   const merged = { look: { size: 2 }, ice: { n: 2 }, home: { city: "Oslo" }, work: { city: "Turku" } };
   await merge(JSON.stringify(merged));
   assert.deepEqual([kept, defaults], [merged, { look: { size: 1 } }]);
+});
+
+test("a shared default in a long list or map is replaced, and the untouched members are decoded only once", async () => {
+  for (const isMap of [false, true]) {
+    for (const minimum of [0, 1000]) {
+      const shared = { size: 1 };
+      let decoded = 0;
+      const codec = json(({ l }: Any) => {
+        const rows: Any[] = Object.values(l);
+        assert(rows.length >= minimum);
+        decoded += rows.length;
+        for (const row of rows) row.look ??= shared;
+        return { l };
+      });
+      const documentWith = (look?: object) => {
+        const rows = Array.from({ length: 1000 }, (_, id) => ({ id, look: id === 700 ? look : { size: 0 } }));
+        return JSON.stringify({ l: isMap ? { ...rows } : rows });
+      };
+      const { document, merge } = open(documentWith(), codec);
+      const row = document.value.l[700];
+      decoded = 0;
+      await merge(documentWith({ size: 2 }));
+      assert.deepEqual([row.look, shared], [{ size: 2 }, { size: 1 }]);
+      assert.equal(decoded, minimum === 0 ? 1001 : 2000);
+    }
+  }
+});
+
+test("what a merge has changed, added or removed is no edit of the next save", async () => {
+  const { document, sent, merge } = open('{"same":[1],"changed":{"n":1},"gone":1,"own":1}');
+  document.value.own = 2;
+  const merged = '{"same":[1],"changed":{"n":2},"own":2,"new":1}';
+  await merge(merged);
+  assert.equal(decodeDump("b", document.dump()).seen, merged);
+  document.value.changed.n = 1;
+  await document.save();
+  assert.equal(sent[1]?.operation, `{"from":${merged},"to":${merged.replace('"n":2', '"n":1')}}`);
+});
+
+test("a changed collection is named with its default, without the members that the codec fills in anyway", async () => {
+  const long = "9007199254740993";
+  const codec = json((value: Any) => ({
+    ids: value.ids ?? [1, (JSON as Any).rawJSON(long)],
+    limits: { a: 1, b: 2, ...value.limits },
+  }));
+  const { document, sent } = open("{}", codec, { fields: { ids: "set", limits: { each: "auto" } } });
+  document.value.ids.pop();
+  document.value.limits.b = 3;
+  await document.save();
+  const defaults = `[{"path":["ids"],"default":[1,${long}]},{"path":["limits"],"default":{"b":2}}]`;
+  assert.equal(sent[0]?.operation, `{"from":{},"to":{"ids":[1],"limits":{"b":3}},"defaults":${defaults}}`);
 });
 
 test("a copy from before a merge is refused, but a copy of the merged object is not", async () => {

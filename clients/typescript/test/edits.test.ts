@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
+import { z } from "zod";
 import * as rejoin from "../src/node.ts";
 
 const { REJOIN_NODES = "", REJOIN_CA = "", REJOIN_TOKEN: token } = process.env;
@@ -93,4 +94,27 @@ test("settling keeps what the codec drops, also of the sibling that is chosen", 
   const { value } = await texts.open("settled");
   assert.deepEqual(JSON.parse(value), { tags: [{ tag, id: 2 ** 53 }], other: 1 });
   assert.match(value, /9007199254740993/);
+});
+
+test("a removed default member stays removed beside a concurrent addition", async () => {
+  const rule = `import { record, each, union, latest } from "rejoin";
+    export const merge = record({ tags: union, limits: each(latest) }, latest);`;
+  const { digest } = await client.pushScript("mail.js", rule, { timeoutMs: 60_000 });
+  await client.createBucket(`${name}-mail`, { edits: true, w: 3, resolver: digest });
+  const mail = z.object({
+    tags: z.array(z.string()).default(() => ["a", "b"]),
+    limits: z.record(z.string(), z.number()).default(() => ({ a: 1, b: 2 })),
+  });
+  const bucket = client.bucket(`${name}-mail`, rejoin.json(mail.parse));
+  for (const key of ["removal first", "addition first"]) {
+    await client.bucket(bucket.name, rejoin.text).put(key, '{"title":"t"}');
+    const [remover, adder] = [await bucket.open(key), await bucket.open(key)];
+    remover.value.tags.shift();
+    delete remover.value.limits.a;
+    adder.value.tags.push("c");
+    adder.value.limits.c = 3;
+    for (const document of key === "removal first" ? [remover, adder] : [adder, remover]) await document.save();
+    const { tags, limits } = (await bucket.open(key)).value;
+    assert.deepEqual([tags.sort(), limits], [["b", "c"], { b: 2, c: 3 }], key);
+  }
 });
