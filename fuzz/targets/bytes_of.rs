@@ -226,6 +226,7 @@ pub fn messages() -> Vec<Message> {
         }),
     };
     let proposal = Arc::new(ProposedWrite {
+        keeps_ids_ms: Some(86_400_000),
         order: VoteOrder::GLOBAL,
         written: Coordinated {
             dot: replaced().dot,
@@ -309,6 +310,7 @@ pub fn messages() -> Vec<Message> {
             refusal: Some(Box::new(RefusalCause::Outdated.into())),
         },
         vote(VoteAsk::Prepare {
+            ids: vec![7],
             known: Some(object().clock_hash()),
             tokens: Vec::new(),
         }),
@@ -319,6 +321,7 @@ pub fn messages() -> Vec<Message> {
         Message::VoteReply {
             request_id,
             outcome: Ok(Box::new(VoteAnswer::Promised(Promise {
+                receipts: Vec::from_iter(proposal.kept_receipts()),
                 object: object(),
                 accepted: Some((BallotNumber::default(), proposal)),
                 ..Promise::default()

@@ -82,6 +82,12 @@ fn each_rule_is_broken_by_a_history_made_for_it() {
     assert_breaks(Rule::Invented, |all| all[1].outcome = Outcome::NotStored);
     assert_breaks(Rule::CountedTwice, |all| facts(&mut all[2]).push(fact(1)));
     assert_breaks(Rule::Returned, |all| facts(&mut all[4]).push(fact(0)));
+    assert_breaks(Rule::Returned, |all| {
+        // The last increment is concurrent with the delete, and a later get shows the old count.
+        all[4].time = all[3].time.clone();
+        reply(&mut all[4]).view = None;
+        all[2].time = 50..55;
+    });
     assert_breaks(Rule::SilentSurvivor, |all| {
         (all[3].request.action, all[3].context) = (Action::Delete, Some(0));
         facts(&mut all[4]).extend([fact(0), fact(1)]);

@@ -71,7 +71,7 @@ impl Shown {
 impl GuardedHistory {
     /// The number of accepted writes that were judged, or the first breach with its round.
     ///
-    /// It stops where a failure lets two writes miss each other: they are simultaneous, or R primaries may lack the earlier one.
+    /// Writes are judged under faults too. Only a get that may be stale is left out.
     pub fn judge(&self) -> Result<usize, (Breach, usize)> {
         let mut judged = 0;
         let mut may_miss_write = false;
@@ -80,9 +80,6 @@ impl GuardedHistory {
         for (index, round) in self.rounds.iter().enumerate() {
             let writes = Vec::from_iter(round.accepted.iter().chain(&round.unknown));
             may_miss_write &= !round.is_settled;
-            if !round.is_calm && writes.len() + usize::from(may_miss_write) > 1 {
-                break;
-            }
             let is_sloppy = !round.is_calm && !self.is_strict;
             may_miss_write |= !round.unknown.is_empty() || (is_sloppy && !writes.is_empty());
             judged += round.accepted.len();
@@ -200,7 +197,13 @@ fn each_breach_is_found_unless_a_failure_excuses_it() {
         };
         assert_eq!(history.judge(), Err((breach, 1)));
         history.is_strict = false;
-        assert_eq!(history.judge(), Ok(1));
+        let is_seen_anyway = breach == Breach::RawState;
+        let expected = if is_seen_anyway {
+            Err((breach, 1))
+        } else {
+            Ok(2)
+        };
+        assert_eq!(history.judge(), expected);
         history
             .rounds
             .iter_mut()

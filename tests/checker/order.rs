@@ -80,12 +80,24 @@ impl<'a> Order<'a> {
         })
     }
 
-    /// The deletes that `reader` may see, and that may have seen an update.
+    /// The deletes that `reader` may see, and that may have seen an update. That of a typed key also beats a concurrent one.
     pub fn deletes_of(&self, update: usize, reader: usize) -> impl Iterator<Item = usize> {
         let is_between = move |delete: &usize| {
-            *delete != reader && self.may_see(*delete, update) && self.may_see(reader, *delete)
+            let may_reach = if self.history.combination.is_typed() {
+                !self.must_see(update, *delete)
+            } else {
+                self.may_see(*delete, update)
+            };
+            *delete != reader && may_reach && self.may_see(reader, *delete)
         };
         self.deletes.iter().copied().filter(is_between)
+    }
+
+    /// Whether one write has created the key, and all other updates have seen it.
+    pub fn has_one_origin(&self) -> bool {
+        self.updates
+            .split_first()
+            .is_some_and(|(first, others)| others.iter().all(|other| self.must_see(*other, *first)))
     }
 
     /// Whether all owners are up during a read, and have settled since the last write.

@@ -82,6 +82,9 @@ impl<'a> Values<'a> {
                         && !(is_retried_replacement(update) && is_retried_replacement(removal))))
                 && (is_lasting || !order.may_bypass(self.reader, removal))
         };
+        let beats_concurrent = order.history.combination.is_typed()
+            && !self.expiry.is_in_use()
+            && order.has_one_origin();
         let has_deleted = |&delete: &usize| {
             order[delete]
                 .reply()
@@ -89,7 +92,7 @@ impl<'a> Values<'a> {
                 && (order.history.combination.is_typed() || order[delete].context.is_none())
                 && order.must_see(delete, update)
                 && order.must_see(self.reader, delete)
-                && !order.may_bypass(self.reader, delete)
+                && (beats_concurrent || !order.may_bypass(self.reader, delete))
         };
         let removal = self.visible.iter().copied().find(has_removed);
         removal.or_else(|| order.deletes.iter().copied().find(has_deleted))
@@ -158,12 +161,16 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// By an expiry or a delete. With a context, that takes only what the context's view showed.
+    /// By an expiry or a delete. With a context, that takes only what the context's view showed, or a typed key that it found.
     fn may_have_ended(&self, update: usize) -> bool {
         let order = self.order;
         let request = &order[update].request;
         let may_be_hidden = matches!(request.effect(), Some(Effect::Assign | Effect::Offer));
         let covers = |delete: usize| match order[delete].context {
+            Some(read) if order.history.combination.is_typed() => order
+                .updates
+                .iter()
+                .any(|other| order.may_see(read, *other)),
             Some(read) if order[delete].request.condition.is_none() => {
                 order.may_see(read, update)
                     && (may_be_hidden || request.fact().is_some_and(|fact| order[read].shows(fact)))

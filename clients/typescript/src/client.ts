@@ -62,8 +62,10 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   ttlMs?: number;
   /** With a type: a put that sets no time to live keeps the key's expiry, instead of extending it to `ttlMs`. */
   keepExpiry?: boolean;
-  /** Clients repeat a write that is late or whose connection breaks, and it is stored once. `exact` implies it. */
+  /** Clients repeat a write that is late or whose connection breaks, and it is stored once. Default true. */
   writeTokens?: boolean;
+  /** For how long a request id that you choose counts once: by default a day, or 30 days with `edits`. */
+  keepRequestIdsMs?: number;
   /** Gives the bucket a change feed that keeps its history for this long. */
   changesMs?: number;
   /**
@@ -174,6 +176,7 @@ export class Client {
   async createBucket(bucket: string, options: BucketOptions = {}): Promise<void> {
     checkOptions("createBucket", options, known.BUCKET);
     const { n, r, w, pr, pw, dw, ack, mergeOnPut, ancestors, ttlMs, resolver, validator, signal } = options;
+    const { keepRequestIdsMs } = options;
     const { type, exact, collectionSeparator, replicasPerZone, writeZones } = options;
     const properties = {
       ...{ type, exact, collectionSeparator, n, r, w, pr, pw, dw, mergeOnPut, ancestors, replicasPerZone, writeZones },
@@ -185,6 +188,7 @@ export class Client {
       ack: ack && ACKS[ack],
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),
       changesMs: options.changesMs === undefined ? undefined : BigInt(Math.ceil(options.changesMs)),
+      keepRequestIdsMs: keepRequestIdsMs === undefined ? undefined : BigInt(Math.ceil(keepRequestIdsMs)),
       policy: options.lastWriteWins ? Policy.LAST_WRITE_WINS : undefined,
       resolver: encodeBinding(resolver),
       validator: encodeBinding(validator),

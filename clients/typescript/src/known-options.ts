@@ -127,6 +127,7 @@ export const BUCKET = {
   ttlMs: true,
   keepExpiry: true,
   writeTokens: true,
+  keepRequestIdsMs: true,
   changesMs: true,
   ifAbsent: true,
 } satisfies Known<BucketOptions>;

@@ -68,18 +68,15 @@ pub async fn run(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
     }
     let format = server.format();
     let survivors = count(reply.siblings, "value");
-    if reply.siblings > 0 || !reply.zones.is_empty() {
+    if reply.siblings > 0 {
         let bucket = bucket::fetch_properties(&request.bucket, &connection)
             .await
             .unwrap_or_default();
         let is_merged = bucket.merge_on_put() && bucket.resolver.is_some();
-        if reply.siblings > 0 && (is_merged || delete.context.is_none()) {
+        if is_merged || delete.context.is_none() {
             return Err(FailureKind::Refused.error(format!(
                 "the key still has {survivors}, written since it was read, which may hold all that was to be deleted; delete it again without --context"
             )));
-        }
-        if !bucket.r#type.is_empty() && bucket.quorum() == proto::Quorum::Local {
-            format.note("an operation in another zone that has not seen this delete brings the whole value back; `reset` and `clear` are safe from that");
         }
     }
     format.print(&DeleteView::new(&reply));

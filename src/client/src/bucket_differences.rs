@@ -85,13 +85,11 @@ fn differences(
 ) -> Vec<String> {
     let unset = proto::Properties::default();
     let mut found = found.clone();
-    let flags = [&mut found.exact, &mut found.edits];
-    for flag in flags
-        .into_iter()
-        .chain([&mut found.keep_expiry, &mut found.write_tokens])
-    {
+    for flag in [&mut found.exact, &mut found.edits, &mut found.keep_expiry] {
         flag.get_or_insert(false);
     }
+    // A bucket that was created without them, or beside a node of 0.5.0, does not record that it was to have no tokens.
+    found.write_tokens = found.write_tokens.or(asked.write_tokens);
     let mut paths = Vec::new();
     let mut names = Vec::new();
     for field in FIELDS {

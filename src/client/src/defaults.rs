@@ -62,35 +62,42 @@ pub fn find(
         }
         let shown = show(&trial).unwrap_or_default();
         for owner in owners {
-            note_equal(&whole, &shown, &owner.field(name), &mut paths);
+            note_defaults([&outline, &whole, &shown], &owner.field(name), &mut paths);
         }
     }
     (!paths.is_empty()).then(|| format!("[{}]", Vec::from_iter(paths).join(",")))
 }
 
-fn note_equal(whole: &Value, shown: &Value, at: &Place, paths: &mut BTreeSet<String>) {
-    let path = || format!("[{}]", at.steps.join(","));
-    match (whole.pointer(&at.pointer), shown.pointer(&at.pointer)) {
-        (Some(one), Some(other)) if one == other => {
-            paths.insert(path());
+/// Takes the outline as it is saved, as the type reads it, and as the type reads it without the field.
+fn note_defaults(documents: [&Value; 3], at: &Place, entries: &mut BTreeSet<String>) {
+    let [saved, read, Some(trial)] = documents.map(|document| document.pointer(&at.pointer)) else {
+        return;
+    };
+    let path = format!("[{}]", at.steps.join(","));
+    if read == Some(trial) {
+        entries.insert(path);
+    } else if let Some(default) = saved.and_then(|saved| members(trial, saved, read, at.layout)) {
+        entries.insert(format!(r#"{{"path":{path},"default":{default}}}"#));
+    } else if let (Some(Value::Object(fields)), Value::Object(_)) = (read, trial) {
+        for name in fields.keys() {
+            note_defaults(documents, &at.field(name), entries);
         }
-        (Some(_), Some(default)) if has_members(default, at.layout) => {
-            paths.insert(format!(r#"{{"path":{},"default":{default}}}"#, path()));
-        }
-        (Some(Value::Object(fields)), Some(Value::Object(_))) => {
-            for name in fields.keys() {
-                note_equal(whole, shown, &at.field(name), paths);
-            }
-        }
-        _ => {}
     }
 }
 
-fn has_members(value: &Value, layout: &Layout) -> bool {
-    match (value, layout) {
-        (Value::Array(items), Layout::Set | Layout::Keyed(..)) => !items.is_empty(),
-        (Value::Object(fields), Layout::Each(_)) => !fields.is_empty(),
-        _ => false,
+/// The default of a list or a map, unless it is empty. A member that is not saved but still read was not removed.
+fn members(trial: &Value, saved: &Value, read: Option<&Value>, layout: &Layout) -> Option<Value> {
+    match (trial, saved, layout) {
+        (Value::Array(items), Value::Array(_), Layout::Set | Layout::Keyed(..)) => {
+            (!items.is_empty()).then(|| trial.clone())
+        }
+        (Value::Object(fields), Value::Object(saved), Layout::Each(_)) => {
+            let is_read = |name| read.is_some_and(|read: &Value| read.get(name).is_some());
+            let mut fields = fields.clone();
+            fields.retain(|name, _| saved.contains_key(name) || !is_read(name.clone()));
+            (!fields.is_empty()).then(|| fields.into())
+        }
+        _ => None,
     }
 }
 
@@ -229,17 +236,19 @@ mod tests {
     fn changed_collection_is_named_with_the_default_that_it_started_from() {
         #[derive(Serialize, Deserialize)]
         struct Mail {
-            #[serde(default = "inbox")]
+            #[serde(default = "inbox", skip_serializing_if = "Vec::is_empty")]
             tags: Vec<String>,
         }
         fn inbox() -> Vec<String> {
             vec!["inbox".to_owned()]
         }
         let layout = Layout::parse(br#"{"fields":{"tags":"set"}}"#).unwrap();
-        assert_eq!(
-            defaults::<Mail>(Some("{}"), r#"{"tags":["done"]}"#, &layout).unwrap(),
-            r#"[{"path":["tags"],"default":["inbox"]}]"#
-        );
+        for to in [r#"{"tags":["done"]}"#, r#"{"tags":[]}"#] {
+            assert_eq!(
+                defaults::<Mail>(Some("{}"), to, &layout).unwrap(),
+                r#"[{"path":["tags"],"default":["inbox"]}]"#
+            );
+        }
     }
 
     #[test]

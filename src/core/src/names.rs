@@ -73,6 +73,8 @@ pub enum NameError {
         found: usize,
         limit: usize,
     },
+    #[error("the key begins with bytes that are reserved for request ids; choose another")]
+    Reserved,
     #[error("the bucket's generation is not a number; give the name alone")]
     Generation,
     #[error("{what} has {found:?}; use lower-case letters, digits, `-`, `_` and `.`")]
@@ -289,13 +291,38 @@ pub struct Key {
     md5: [u8; 16],
 }
 
+/// What the keys of receipts begin with (`causality::kept_receipt`). No client can name such a key.
+pub const RECEIPT_PREFIX: &[u8] = b"\xff\0rejoin receipt\0";
+
 impl Key {
     pub fn new(bucket: BucketName, bytes: Bytes) -> Result<Self, NameError> {
         check_length("the key", bytes.len(), KEY_BYTES_MAX)?;
         Ok(Self::hashed(bucket, bytes.into()))
     }
 
+    /// The same for a key that a client names.
+    pub fn of_client(bucket: BucketName, bytes: Bytes) -> Result<Self, NameError> {
+        if bytes.starts_with(RECEIPT_PREFIX) {
+            return Err(NameError::Reserved);
+        }
+        Self::new(bucket, bytes)
+    }
+
+    /// Where the receipt for one of its request ids is kept. It has this key's place on the ring.
+    pub fn receipt(&self, id: u64) -> Self {
+        let bytes = [RECEIPT_PREFIX, &self.md5, &id.to_be_bytes()].concat();
+        Self::hashed(self.bucket.clone(), Bytes::from(bytes).into())
+    }
+
+    pub fn is_receipt(&self) -> bool {
+        self.bytes.starts_with(RECEIPT_PREFIX)
+    }
+
     fn hashed(bucket: BucketName, bytes: OwnedBytes) -> Self {
+        let owner = bytes.strip_prefix(RECEIPT_PREFIX);
+        if let Some(&md5) = owner.and_then(<[u8]>::first_chunk) {
+            return Self { bucket, bytes, md5 };
+        }
         #[cfg(test)]
         HASHES.set(HASHES.get() + 1);
         let mut md5 = Md5::new();

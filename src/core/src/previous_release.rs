@@ -34,6 +34,16 @@ impl PreviousRelease {
         self.is_present
     }
 
+    /// Whether an operation survives a concurrent delete of its key. Such a node would drop the marks that tell a key's lives apart.
+    pub fn marks_no_lives(self) -> bool {
+        self.is_present
+    }
+
+    /// Whether buckets have only the properties that such a node knows, and write tokens only if they ask for them.
+    pub fn reads_no_tagged_rows(self) -> bool {
+        self.is_present
+    }
+
     /// Whether a validator that has declared `writes` or `outcomes` still has that level, instead of `stored`. Otherwise a write's
     /// verdict would depend on the release of its coordinator.
     pub fn keeps_validator_levels(self) -> bool {

@@ -68,7 +68,11 @@ pub fn encode_bucket_at(
         is_merge_on_put_withheld: incident.is_some() || catalog.withholds_merging(properties),
         transition,
         incident,
-        uses_write_tokens: properties.has_write_tokens || properties.is_exact(),
+        uses_write_tokens: Properties {
+            previous_release: snapshot.previous_release(),
+            ..properties.clone()
+        }
+        .uses_write_tokens(),
         validator_level: if properties.validator.is_some() {
             catalog.validator_level(properties).name().to_owned()
         } else {

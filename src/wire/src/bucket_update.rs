@@ -10,7 +10,7 @@ use rejoin_core::bucket::Properties;
 use std::mem::discriminant;
 
 /// The fields of `Properties`.
-pub const FIELDS: [&str; 33] = [
+pub const FIELDS: [&str; 34] = [
     "n",
     "replicas_per_zone",
     "quorum",
@@ -33,6 +33,7 @@ pub const FIELDS: [&str; 33] = [
     "ttl_ms",
     "edits",
     "write_tokens",
+    "keep_request_ids_ms",
     "keep_expiry",
     "retain_merges",
     "ancestors",
@@ -167,6 +168,7 @@ fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -
         "ttl_ms" => wanted.ttl_ms = given.ttl_ms,
         "edits" => wanted.edits = given.edits,
         "write_tokens" => wanted.write_tokens = given.write_tokens,
+        "keep_request_ids_ms" => wanted.keep_request_ids_ms = given.keep_request_ids_ms,
         "keep_expiry" => wanted.keep_expiry = given.keep_expiry,
         "retain_merges" => wanted.retain_merges = given.retain_merges,
         "ancestors" => wanted.ancestors = given.ancestors,

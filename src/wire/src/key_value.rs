@@ -53,7 +53,7 @@ type Decoded<T> = Result<T, RequestDecodeError>;
 
 /// A key of a bucket, both checked.
 pub fn decode_key(bucket: &str, key: Bytes) -> Decoded<Key> {
-    Ok(Key::new(BucketName::new(bucket)?, key)?)
+    Ok(Key::of_client(BucketName::new(bucket)?, key)?)
 }
 
 pub fn decode_get(request: proto::GetRequest) -> Decoded<GetRequest> {

@@ -240,6 +240,19 @@ fn a_write_that_a_delete_did_not_see_has_to_survive_it() {
 }
 
 #[test]
+fn only_an_increment_that_follows_a_delete_has_to_survive_it() {
+    let counter = (COUNTS, "k");
+    let mut pen = Pen::default();
+    pen.calm()
+        .add(counter, "x", Outcome::Ok)
+        .add(counter, "y", Outcome::Ok)
+        .delete(counter, &["x"], Outcome::Ok)
+        .add(counter, "z", Outcome::Ok);
+    pen.ends(counter, &[]);
+    assert_eq!(pen.findings(), [lost(COUNTS, "z")]);
+}
+
+#[test]
 fn copies_that_differ_or_are_missing_have_diverged() {
     let diverged = Finding::Diverged {
         bucket: UNION.to_owned(),

@@ -31,7 +31,7 @@ pub enum Promise {
     /// It keeps them, and its writers read before each put, which bounds the siblings.
     Siblings,
     Set,
-    /// An operation that is concurrent with a delete keeps the whole state that it read.
+    /// A delete also takes the operations that are concurrent with it. Where the key was created several times at once, they can outlast it.
     Counter,
     /// It may lose them, and what it loses is counted.
     LastWrite,
@@ -105,7 +105,7 @@ impl Verdict {
         judge_shown(key, self);
         judge_ending(key, self);
         if key.promise != Promise::LastWrite {
-            judge_calm_reads(key.place.1, key.copies, &key.operations, self);
+            judge_calm_reads(key, self);
         }
         if key.promise == Promise::Siblings {
             judge_siblings(key.place.1, &key.operations, self);
@@ -176,7 +176,7 @@ fn judge_ending(history: &KeyHistory, verdict: &mut Verdict) {
     } else {
         covered(operations, &[Outcome::Ok])
     };
-    let perhaps = covered(operations, &[Outcome::Ok, Outcome::Unknown]);
+    let perhaps = perhaps_deleted(history);
     for element in deleted.iter().filter(|element| seen.contains(*element)) {
         verdict.findings.insert(Finding::Resurrected {
             key: key.to_owned(),
@@ -198,6 +198,32 @@ fn judge_ending(history: &KeyHistory, verdict: &mut Verdict) {
     verdict.findings.extend(lost);
 }
 
+fn perhaps_deleted<'a>(history: &KeyHistory<'a>) -> BTreeSet<&'a str> {
+    let operations = &history.operations;
+    let mut perhaps = covered(operations, &[Outcome::Ok, Outcome::Unknown]);
+    if history.promise == Promise::Counter {
+        let is_beaten = |add: &Operation| {
+            operations.iter().any(|other| {
+                matches!(other.action, Action::Delete(_))
+                    && other.outcome() != Outcome::Refused
+                    && !has_seen(add, other)
+            })
+        };
+        let beaten = operations.iter().filter(|one| is_beaten(one));
+        perhaps.extend(beaten.filter_map(|one| one.added()));
+    }
+    perhaps
+}
+
+/// Whether an operation was made in calm, when an earlier write had reached a majority or all copies.
+fn has_seen(later: &Operation, earlier: &Operation) -> bool {
+    let ends = later.calm.zip(earlier.end.as_ref());
+    ends.is_some_and(|(calm, end)| {
+        let is_same_calm = earlier.calm == Some(calm) && end.outcome == Outcome::Ok;
+        end.at_us < calm || (is_same_calm && end.at_us < later.began_us)
+    })
+}
+
 /// What deletes with one of these outcomes have covered.
 fn covered<'a>(operations: &[&'a Operation], outcomes: &[Outcome]) -> BTreeSet<&'a str> {
     let deletes = operations
@@ -211,8 +237,14 @@ fn covered<'a>(operations: &[&'a Operation], outcomes: &[Outcome]) -> BTreeSet<&
 }
 
 /// In calm, contexts do not go backwards: a read shows what was acknowledged before it began.
-fn judge_calm_reads(key: &str, n: u32, operations: &[&Operation], verdict: &mut Verdict) {
-    let perhaps = covered(operations, &[Outcome::Ok, Outcome::Unknown]);
+fn judge_calm_reads(history: &KeyHistory, verdict: &mut Verdict) {
+    let KeyHistory {
+        place: (_, key),
+        copies: n,
+        ref operations,
+        ..
+    } = *history;
+    let perhaps = perhaps_deleted(history);
     for read in operations.iter().filter(|one| one.action == Action::Read) {
         let (Some(calm), Some(end)) = (read.calm, read.success()) else {
             continue;

@@ -1,8 +1,10 @@
-//! Guarded writes while the link between two of three nodes is down (`docs/conditions.md`).
+//! Guarded writes while a link is down, and request ids that come back late (`docs/conditions.md`).
 
-use crate::harness::{Harness, Node, error_info, getting, putting, texts, until};
+use crate::harness::{Harness, Node, converged, error_info, getting, putting, texts, until};
 use crate::plugins::scripts::{PATIENT, push};
+use crate::types::typed_answers::Key;
 use rejoin_wire::proto::v1 as proto;
+use serde_json::json;
 use tonic::Status;
 
 /// Enough for each node to be the first primary of some.
@@ -127,5 +129,102 @@ async fn with_one_link_down_a_repeated_increment_counts_once() {
         assert!(first && second, "{key}");
         assert_eq!(read(&nodes, "stock", &key).await, ["5"]);
     }
+    harness.end().await;
+}
+
+async fn restart_all(harness: &mut Harness) {
+    for place in 0..3 {
+        harness.kill(place).await;
+    }
+    for place in 0..3 {
+        harness.restart(place).await;
+    }
+    harness.all_connected().await;
+}
+
+#[tokio::test]
+async fn increment_counts_once_after_many_others_and_a_restart_and_no_reader_sees_its_receipt() {
+    let mut harness = Harness::of(3).await;
+    let create = format!("bucket create stock --type counter {PATIENT}");
+    harness.edit(&create).await;
+    let nodes = harness.nodes().await;
+    for number in 0..=40 {
+        assert!(add(&nodes[0], "tea", 1, &format!("order-{number}")).await);
+    }
+    restart_all(&mut harness).await;
+    let nodes = harness.nodes().await;
+    assert!(add(&nodes[1], "tea", 1, "order-0").await);
+    assert_eq!(read(&nodes, "stock", "tea").await, ["41"]);
+
+    for line in [
+        "keys stock",
+        "scan stock --limit 2",
+        "scan stock --limit 2 --reverse",
+    ] {
+        let printed = json!(harness.run(0, line).await.expect(line)).to_string();
+        assert!(
+            printed.contains("tea") && !printed.contains("receipt"),
+            "{line}: {printed}"
+        );
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn save_that_comes_again_a_day_later_revives_no_removed_field() {
+    let mut harness = Harness::of(3).await;
+    harness.edit("bucket create lists --edits").await;
+    let save = async |harness: &Harness, context: &str, id: &str, operation| {
+        let headers = [("rejoin-context", context), ("idempotency-key", id)];
+        let list = Key::at(harness, 0, "lists");
+        list.send("PATCH", "", &headers, format!("{operation}"))
+            .await
+    };
+    let list = Key::at(&harness, 0, "lists");
+    let first = list.apply("", "", json!({ "to": { "title": "t" } })).await;
+    let with_milk = json!({ "title": "t", "milk": 1 });
+    let addition = json!({ "from": first.json(), "to": with_milk });
+    let context = first.header("rejoin-context");
+    let added = save(&harness, context, "phone-1", addition.clone()).await;
+    assert_eq!(added.json(), with_milk);
+
+    for place in 0..3 {
+        harness.configure(place, |config| {
+            drop(config.insert("clock_offset".into(), "24h".into()))
+        });
+    }
+    restart_all(&mut harness).await;
+    let removal = json!({ "from": with_milk, "to": first.json() });
+    save(&harness, added.header("rejoin-context"), "auto:1", removal).await;
+    let repeated = save(&harness, context, "phone-1", addition).await;
+    assert_eq!(repeated.json(), first.json());
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn logout_holds_although_the_session_is_touched_across_a_partition() {
+    let harness = Harness::of(3).await;
+    let create = format!("bucket create sessions --type counter {PATIENT}");
+    harness.edit(&create).await;
+    let [near, far] = [0, 2].map(|place| Key::at(&harness, place, "sessions"));
+    near.add("w=3", "", 100).await;
+    let nodes = harness.nodes().await;
+    harness.cluster.isolate(2);
+    tokio::join!(
+        nodes[0].reaches(1),
+        nodes[1].reaches(1),
+        nodes[2].reaches(0)
+    );
+    assert_eq!(near.send("DELETE", "", &[], "").await.status, 200);
+    assert_eq!(far.add("w=1", "", 1).await.json(), 101);
+    harness.cluster.rejoin(2);
+    harness.all_connected().await;
+
+    assert!(read(&nodes, "sessions", "k").await.is_empty());
+    converged(&nodes, "sessions", "k").await;
+    let listed = json!(harness.run(2, "keys sessions").await.expect("a listing"));
+    assert!(!listed.to_string().contains(r#""k""#), "{listed}");
+    assert_eq!(far.add("", "", 7).await.json(), 7);
     harness.end().await;
 }

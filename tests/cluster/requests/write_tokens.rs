@@ -298,14 +298,13 @@ async fn a_token_outlasts_a_restart() {
     }
 
     assert!(token_time_ms(&nodes[1]).await > 0);
-    assert!(!uses_tokens(&nodes[1], "notes").await);
-    harness.edit("bucket set notes --write-tokens true").await;
+    assert!(uses_tokens(&nodes[1], "notes").await);
+    harness.edit("bucket set notes --write-tokens false").await;
     harness
-        .edit("bucket create exact --type counter --exact")
+        .edit("bucket create exact --type counter --exact --write-tokens false")
         .await;
-    for bucket in ["notes", "exact"] {
-        assert!(uses_tokens(&nodes[1], bucket).await, "{bucket}");
-    }
+    assert!(!uses_tokens(&nodes[1], "notes").await);
+    assert!(uses_tokens(&nodes[1], "exact").await);
     harness.end().await;
 }
 

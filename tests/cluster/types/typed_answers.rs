@@ -324,19 +324,23 @@ async fn each_operation_of_a_burst_has_its_own_answer() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn late_delete_reports_its_survivor_and_late_removal_can_be_refused() {
+async fn late_delete_takes_only_the_life_that_it_saw_and_late_removal_can_be_refused() {
     let harness = cluster(1, &["hits --type counter"]).await;
     let hits = Key::at(&harness, 0, "hits");
     let seen = hits.add("", "", 100).await;
     let printed = harness.run(0, "get hits k").await.expect("a value");
     hits.add("", "", 1).await;
     let context = [("rejoin-context", seen.header("rejoin-context"))];
-    let delete = hits.send("DELETE", "", &context, "").await;
-    assert_eq!(
-        (delete.status, &delete.json()["survivors"]),
-        (200, &json!(1))
-    );
-    assert!(delete.header("rejoin-warning").contains("whole state"));
+    for survivors in [0, 1] {
+        let delete = hits.send("DELETE", "", &context, "").await;
+        assert_eq!(
+            (delete.status, &delete.json()["survivors"]),
+            (200, &json!(survivors))
+        );
+        if survivors == 0 {
+            assert_eq!(hits.add("", "", 101).await.json(), 101);
+        }
+    }
     let line = format!(
         "delete hits k --context {}",
         printed[0]["context"].as_str().expect("a context")

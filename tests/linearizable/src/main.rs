@@ -17,7 +17,8 @@ struct Write {
     returned_ns: i64,
     expected: Option<String>,
     written: Option<String>,
-    succeeded: bool,
+    /// None: its outcome is unknown, and it returns after all others.
+    succeeded: Option<bool>,
 }
 
 /// A register with compare-and-swap.
@@ -35,9 +36,9 @@ impl Model for Register {
 
     fn step(state: &Self::State, write: &Write) -> (bool, Self::State) {
         if *state == write.expected {
-            (write.succeeded, write.written.clone())
+            (write.succeeded != Some(false), write.written.clone())
         } else {
-            (!write.succeeded, state.clone())
+            (write.succeeded != Some(true), state.clone())
         }
     }
 }

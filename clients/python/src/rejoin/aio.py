@@ -175,6 +175,7 @@ class Client:
         ttl: timedelta | None = None,
         keep_expiry: bool | None = None,
         write_tokens: bool | None = None,
+        keep_request_ids: timedelta | None = None,
         changes: timedelta | None = None,
         value_bytes_max: int | None = None,
         n: int | None = None,
@@ -202,7 +203,8 @@ class Client:
         A resolver that merges the parts of a value, such as `shopping-cart`, needs `edits=True` or `edits=False`. One
         that breaks a law which it claims is refused with `UNLAWFUL_RESOLVER`, unless `allow_unlawful` is set.
 
-        With `write_tokens`, clients repeat a late or broken write, and it is stored once. `exact` implies it.
+        Clients repeat a late or broken write, and it is stored once, unless `write_tokens` is false. A request id that
+        you choose counts once for `keep_request_ids`: by default a day, or 30 days with `edits`.
 
         Only an administrator may create a bucket. With `exist_ok`, any role in an existing bucket is enough.
 
@@ -223,6 +225,7 @@ class Client:
             ttl_ms=as_ttl_ms(ttl),
             keep_expiry=keep_expiry,
             write_tokens=write_tokens,
+            keep_request_ids_ms=as_ttl_ms(keep_request_ids),
             changes_ms=as_ttl_ms(changes),
             value_bytes_max=value_bytes_max,
             n=n,

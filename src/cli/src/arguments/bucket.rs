@@ -96,9 +96,12 @@ pub struct BucketProperties {
     /// Acknowledgements of a put that must be durable [default: all or none, depending on --ack].
     #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
-    /// Whether the clients repeat a write whose node is lost, with a token that makes it count once [default: false, unless --exact].
+    /// Whether the clients repeat a write whose node is lost, with a token that makes it count once [default: true].
     #[arg(long, value_name = "BOOL")]
     pub write_tokens: Option<bool>,
+    /// For how long a request id that an application chose counts once [default: 1d, or 30d with --edits].
+    #[arg(long = "keep-request-ids", value_name = "DURATION", value_parser = millis)]
+    pub keep_request_ids_ms: Option<u64>,
     /// Replicas of each key in every zone, instead of --n; at most nine in total [default: 0, off].
     #[arg(long, value_name = "COUNT")]
     pub replicas_per_zone: Option<u32>,
@@ -216,7 +219,7 @@ impl GuestLimit {
 }
 
 /// The options that `--reset` takes, with their paths in `Properties` of buckets.proto.
-const PROPERTY_PATHS: [(&str, &str); 30] = [
+const PROPERTY_PATHS: [(&str, &str); 31] = [
     ("n", "n"),
     ("r", "r"),
     ("w", "w"),
@@ -225,6 +228,7 @@ const PROPERTY_PATHS: [(&str, &str); 30] = [
     ("ack", "ack"),
     ("dw", "dw"),
     ("write-tokens", "write_tokens"),
+    ("keep-request-ids", "keep_request_ids_ms"),
     ("replicas-per-zone", "replicas_per_zone"),
     ("quorum", "quorum"),
     ("write-zones", "write_zones"),

@@ -3,6 +3,7 @@
 //! Invariant: a new bucket has none, because it has no data.
 
 use super::plan::{BucketPlan, ClusterMeans, RESOLVER};
+use rejoin_core::bucket::ids_kept_by_default_ms;
 use rejoin_wire::proto::v1 as proto;
 
 /// One sentence for each.
@@ -66,6 +67,13 @@ pub fn of(plan: &BucketPlan, means: ClusterMeans) -> Vec<String> {
                 || is_lower(proto::Properties::retain_bytes)
                 || is_lower(|it| it.retain_merges().into()),
             "the merge log would keep less, so fewer merges could be undone",
+        ),
+        (
+            is_lower(|it| {
+                it.keep_request_ids_ms
+                    .unwrap_or(ids_kept_by_default_ms(it.edits()))
+            }),
+            "request ids would be forgotten sooner, so a late retry could count twice",
         ),
         (
             is_lower(|it| it.ancestors().into()),

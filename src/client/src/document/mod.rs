@@ -208,6 +208,12 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
     }
 
     async fn on_saved(&mut self, save: PreparedSave, applied: AppliedView) -> Result<(), Error> {
+        // Without other writers' changes, the value need not be read again.
+        let is_own = |view: &Bytes| *view == save.to && save.to == save.edited;
+        if applied.view.as_ref().is_some_and(is_own) {
+            self.go_on_from(save, applied.context);
+            return Ok(());
+        }
         if let Some(view) = applied.view {
             let shown = self.show(SaveBase::new(applied.context.0, vec![view]));
             self.confirm().await?; // It is still pending if `T` cannot read the view.

@@ -1,4 +1,4 @@
-//! What a bucket's keys hold, which decides how a write changes them. It is fixed when the bucket is created, and `fixed` encodes it.
+//! What a bucket's keys hold, which decides how a write changes them. It is fixed when the bucket is created.
 
 use rejoin_edits::Layout;
 use std::sync::Arc;

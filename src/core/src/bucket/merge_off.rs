@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn write_tokens_follow_the_causes_that_earlier_releases_can_read() {
         let bucket = Properties {
-            has_write_tokens: true,
+            write_tokens: Some(true),
             ..Properties::default()
         };
         let mut reader = row(&bucket);

@@ -5,13 +5,12 @@
 //!
 //! Invariant: properties that exist satisfy `1 <= R, W <= N <= N_MAX` and `PR, PW <= N`.
 
-use crate::codec::{DecodeError, Reader, Writer};
 use crate::collection::Separator;
 use crate::limits::resolving::ANCESTORS_MAX;
+use crate::limits::writes::{REQUEST_IDS_KEPT_MS, REQUEST_IDS_KEPT_MS_MAX, SAVE_IDS_KEPT_MS};
 use crate::limits::{FUEL_MAX, N_MAX, PARAMS_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
 use crate::names::{BucketName, Digest};
 use crate::previous_release::PreviousRelease;
-use guests::Granted;
 pub use guests::{GuestLimitError, GuestLimits, ValidatorMode};
 use std::collections::BTreeMap;
 
@@ -27,10 +26,12 @@ mod kind;
 mod kind_queries;
 mod level;
 mod merge_off;
+mod packed_row;
 mod quorums;
 pub mod read_policy;
 pub mod removed;
 mod replication;
+mod tagged_row;
 pub mod transition;
 pub mod zones;
 
@@ -41,7 +42,6 @@ pub use kind::{BucketKind, DataType};
 pub use level::ValidatorLevel;
 
 use activation::{Activation, Retention, RetentionError};
-use binding::decode_flag;
 use feed::{FeedLimitError, FeedLimits};
 use transition::Transition;
 use zones::{ZoneError, Zoning};
@@ -88,8 +88,10 @@ pub struct Properties {
     pub ttl_ms: Option<u64>,
     /// A put that names no time to live does not extend the expiry of a typed key.
     pub keeps_expiry: bool,
-    /// Clients are to send write tokens. Nodes accept a token in any bucket.
-    pub has_write_tokens: bool,
+    /// See [`Self::uses_write_tokens`]. Nodes accept a token in any bucket.
+    pub write_tokens: Option<bool>,
+    /// See [`Self::request_ids_kept_ms`].
+    pub keep_request_ids_ms: Option<u64>,
     /// How many buckets of this name were removed before this one. Set by the catalog, not by the caller.
     pub generation: u64,
     /// The limits of each key's merge log.
@@ -138,7 +140,8 @@ impl Default for Properties {
             value_bytes_warn: None,
             ttl_ms: None,
             keeps_expiry: false,
-            has_write_tokens: false,
+            write_tokens: None,
+            keep_request_ids_ms: None,
             generation: 0,
             retention: Retention::default(),
             activation: Box::default(),
@@ -185,6 +188,8 @@ pub enum PropertiesError {
     ValueWarning { found: usize, limit: usize },
     #[error("the time to live is {found} ms; give 1 to {TTL_MS_MAX}, or 0 for no expiry")]
     TimeToLive { found: u64 },
+    #[error("`keep_request_ids` is {found} ms; give 1 ms to 3650 days")]
+    KeepRequestIds { found: u64 },
     #[error("the {role} is granted {found} units of fuel; give 1 to {FUEL_MAX}")]
     Fuel { role: &'static str, found: u64 },
     #[error("the params of the {role} have {found} bytes, the limit is {PARAMS_BYTES_MAX}")]
@@ -216,16 +221,6 @@ pub enum PropertiesError {
     Feed(#[from] FeedLimitError),
 }
 
-/// Flags in the byte that once held only the acknowledgement mode; flagged fields are encoded at the end. All bits are used.
-const TAG_DURABLE: u8 = 1;
-const TAG_WARNS: u8 = 2;
-const TAG_EXPIRES: u8 = 4;
-const TAG_RETAINS: u8 = 16;
-const TAG_GRANTS: u8 = 32;
-const TAG_GENERATION: u8 = 64;
-const TAG_ACTIVATED: u8 = 128;
-const TAG_DURABLE_WRITES: u8 = 8;
-
 impl Properties {
     /// Checks what an operator asks for.
     pub fn check(&self) -> Result<(), PropertiesError> {
@@ -253,6 +248,11 @@ impl Properties {
             && !(1..=TTL_MS_MAX).contains(&found)
         {
             return Err(PropertiesError::TimeToLive { found });
+        }
+        if let Some(found) = self.keep_request_ids_ms
+            && !(1..=REQUEST_IDS_KEPT_MS_MAX).contains(&found)
+        {
+            return Err(PropertiesError::KeepRequestIds { found });
         }
         self.check_type()?;
         self.check_zoning()?;
@@ -292,6 +292,18 @@ impl Properties {
             return Err(PropertiesError::Primaries { name, found, n });
         }
         Ok(())
+    }
+
+    /// Whether clients are to send write tokens.
+    pub fn uses_write_tokens(&self) -> bool {
+        let by_default = !self.previous_release.reads_no_tagged_rows();
+        self.is_exact() || self.write_tokens.unwrap_or(by_default)
+    }
+
+    /// For how long it keeps the request ids that applications choose.
+    pub fn request_ids_kept_ms(&self) -> u64 {
+        let by_default_ms = ids_kept_by_default_ms(self.merges_edits());
+        self.keep_request_ids_ms.unwrap_or(by_default_ms)
     }
 
     /// Whether the validator is shown views instead of states.
@@ -373,149 +385,13 @@ impl Properties {
         let bound = self.policy.resolver().into_iter().chain(&self.validator);
         bound.map(|binding| binding.digest)
     }
+}
 
-    pub fn encode(&self, writer: &mut Writer) {
-        writer.byte(self.n);
-        writer.byte(self.r);
-        writer.byte(self.w);
-        writer.byte(self.tag());
-        writer.byte(u8::from(self.merge_on_put));
-        writer.number(self.value_bytes_max as u64);
-        self.policy.encode(writer);
-        Binding::encode_optional(self.validator.as_ref(), writer);
-        writer.byte(self.pr);
-        writer.byte(self.pw);
-        if let Some(bytes) = self.value_bytes_warn {
-            writer.number(bytes as u64);
-        }
-        if let Some(ms) = self.ttl_ms {
-            writer.number(ms);
-        }
-        if self.generation > 0 {
-            writer.number(self.generation);
-        }
-        if let Some(dw) = self.dw {
-            writer.byte(dw);
-        }
-        if self.retention != Retention::default() {
-            self.retention.encode(writer);
-        }
-        if *self.activation != Activation::default() {
-            self.activation.encode(writer);
-        }
-        if self.granted() != Granted::default() {
-            self.granted().encode(writer);
-        }
-    }
-
-    /// Encodes the fields added since rows have lengths. Writes nothing if they are all unset.
-    pub fn encode_more(&self, writer: &mut Writer) {
-        let has_causes = self.has_merge_off() || self.has_write_tokens;
-        if let Some(transition) = &self.transition {
-            transition.encode(writer);
-        } else if has_causes {
-            Transition::placeholder().encode(writer);
-        }
-        if has_causes {
-            self.encode_merge_off(writer);
-        }
-        if self.has_write_tokens {
-            writer.byte(1);
-        }
-    }
-
-    pub fn decode_more(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        if reader.remaining() > 0 {
-            self.transition = Some(Box::new(Transition::decode(reader)?));
-        }
-        if reader.remaining() > 0 {
-            self.decode_merge_off(reader)?;
-            self.transition
-                .take_if(|read| **read == Transition::placeholder());
-        }
-        if reader.remaining() > 0 {
-            self.has_write_tokens = decode_flag(reader)?;
-        }
-        Ok(())
-    }
-
-    fn tag(&self) -> u8 {
-        let bit = |is_set: bool, tag: u8| if is_set { tag } else { 0 };
-        bit(self.ack == Ack::Durable, TAG_DURABLE)
-            | bit(self.value_bytes_warn.is_some(), TAG_WARNS)
-            | bit(self.ttl_ms.is_some(), TAG_EXPIRES)
-            | bit(self.generation > 0, TAG_GENERATION)
-            | bit(self.granted() != Granted::default(), TAG_GRANTS)
-            | bit(self.retention != Retention::default(), TAG_RETAINS)
-            | bit(*self.activation != Activation::default(), TAG_ACTIVATED)
-            | bit(self.dw.is_some(), TAG_DURABLE_WRITES)
-    }
-
-    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
-        let (n, r, w) = (reader.byte()?, reader.byte()?, reader.byte()?);
-        let tag = reader.byte()?;
-        let ack = match tag & TAG_DURABLE {
-            0 => Ack::Buffered,
-            _ => Ack::Durable,
-        };
-        let mut properties = Self {
-            n,
-            zoning: Zoning::default(),
-            r,
-            w,
-            ack,
-            merge_on_put: decode_flag(reader)?,
-            merge_off: None,
-            value_bytes_max: reader.number_max("a value limit", VALUE_BYTES_MAX)?,
-            policy: Policy::decode(reader)?,
-            validator: Binding::decode_optional(reader)?,
-            pr: reader.byte()?,
-            pw: reader.byte()?,
-            value_bytes_warn: match tag & TAG_WARNS {
-                0 => None,
-                _ => Some(reader.number_max("a value warning", VALUE_BYTES_MAX)?),
-            },
-            ttl_ms: match tag & TAG_EXPIRES {
-                0 => None,
-                _ => Some(reader.number()?),
-            },
-            keeps_expiry: false,
-            has_write_tokens: false,
-            generation: match tag & TAG_GENERATION {
-                0 => 0,
-                _ => reader.number()?,
-            },
-            dw: match tag & TAG_DURABLE_WRITES {
-                0 => None,
-                _ => Some(reader.byte()?),
-            },
-            validator_mode: ValidatorMode::default(),
-            retention: match tag & TAG_RETAINS {
-                0 => Retention::default(),
-                _ => Retention::decode(reader)?,
-            },
-            activation: match tag & TAG_ACTIVATED {
-                0 => Box::default(),
-                _ => Box::new(Activation::decode(reader)?),
-            },
-            transition: None,
-            ancestors: 0,
-            kind: BucketKind::Values,
-            collection_separator: None,
-            has_caller_ids: false,
-            feed: None,
-            parses_puts: false,
-            previous_release: PreviousRelease::default(),
-            has_built_in_resolver: false,
-            validator_level: ValidatorLevel::Bytes,
-        };
-        if tag & TAG_GRANTS != 0 {
-            properties.grant(Granted::decode(reader)?);
-        }
-        match properties.check() {
-            Ok(()) => Ok(properties),
-            Err(_) => Err(DecodeError::Malformed("a bucket's properties")),
-        }
+pub fn ids_kept_by_default_ms(merges_edits: bool) -> u64 {
+    if merges_edits {
+        SAVE_IDS_KEPT_MS
+    } else {
+        REQUEST_IDS_KEPT_MS
     }
 }
 
@@ -542,39 +418,3 @@ pub fn check_binding(role: &'static str, binding: &Binding) -> Result<(), Proper
 
 /// The buckets that a node knows, each with its generation: an immutable snapshot, handed to its shards.
 pub type BucketTable = BTreeMap<BucketName, Properties>;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use bytes::Bytes;
-
-    fn encoded(properties: &Properties) -> Bytes {
-        let mut writer = Writer::default();
-        properties.encode(&mut writer);
-        writer.finish()
-    }
-
-    #[test]
-    fn what_was_stored_before_there_were_warnings_and_expiry_is_still_read() {
-        // n, r, w, durable, no merge on put, 1 MiB, siblings, no validator, pr, pw.
-        let old = Bytes::from_static(b"\x03\x02\x02\x01\x00\x80\x80\x40\x00\x00\x00\x00");
-        assert_eq!(encoded(&Properties::default()), old);
-        let mut reader = Reader::new(old);
-        assert_eq!(Properties::decode(&mut reader), Ok(Properties::default()));
-    }
-
-    #[test]
-    fn what_is_tagged_survives_the_trip() {
-        let properties = Properties {
-            ack: Ack::Buffered,
-            value_bytes_warn: Some(1_000),
-            ttl_ms: Some(86_400_000),
-            generation: 3,
-            dw: Some(1),
-            ..Properties::default()
-        };
-        let mut reader = Reader::new(encoded(&properties));
-        assert_eq!(Properties::decode(&mut reader), Ok(properties));
-        assert_eq!(reader.finish(), Ok(()));
-    }
-}

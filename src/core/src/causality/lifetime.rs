@@ -52,8 +52,16 @@ impl Lifetime {
     }
 }
 
-/// The object in which each value has the expiry of the life that it belongs to.
+/// The object in which each value has the expiry of the life that it belongs to. One that a delete has voided has always been expired.
 pub fn with_shared_expiry(object: &Object) -> Cow<'_, Object> {
+    if !object.values().any(|value| object.has_ended(value)) {
+        return with_joined_lives(object);
+    }
+    let expiry = |value: &Version| object.has_ended(value).then_some(0).or(value.expires_at_ms);
+    Cow::Owned(with_joined_lives(&with_expiries(object, expiry)).into_owned())
+}
+
+fn with_joined_lives(object: &Object) -> Cow<'_, Object> {
     let mut expiries = object.values().map(|value| value.expires_at_ms);
     let first = expiries.next();
     if expiries.all(|expiry| Some(expiry) == first) {

@@ -65,6 +65,22 @@ impl RequestTag {
     }
 }
 
+impl Receipt {
+    pub fn encode(self, writer: &mut Writer) {
+        self.tag.encode(writer);
+        self.dot.encode(writer);
+        writer.number(self.at_ms);
+    }
+
+    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            tag: RequestTag::decode(reader)?,
+            dot: Dot::decode(reader)?,
+            at_ms: reader.number()?,
+        })
+    }
+}
+
 impl Trail {
     /// The form in which a version holds it: none if it is empty.
     pub fn shared(self) -> Option<Arc<Self>> {
@@ -102,9 +118,7 @@ impl Trail {
         }
         writer.number(self.receipts.len() as u64);
         for receipt in &self.receipts {
-            receipt.tag.encode(writer);
-            receipt.dot.encode(writer);
-            writer.number(receipt.at_ms);
+            receipt.encode(writer);
         }
         let Some(checkpoint) = self.checkpoint else {
             return writer.byte(NO_CHECKPOINT);
@@ -128,11 +142,7 @@ impl Trail {
         let receipts = reader.number_max("receipts", RECEIPTS_MAX)?;
         trail.receipts.reserve_exact(receipts);
         for _ in 0..receipts {
-            trail.receipts.push(Receipt {
-                tag: RequestTag::decode(reader)?,
-                dot: Dot::decode(reader)?,
-                at_ms: reader.number()?,
-            });
+            trail.receipts.push(Receipt::decode(reader)?);
         }
         let entry = match reader.byte()? {
             NO_CHECKPOINT => return Ok(trail),

@@ -164,6 +164,11 @@ impl PutRequest {
         })
     }
 
+    /// The same if its application chose the id.
+    pub fn chosen_tag(&self) -> Option<RequestTag> {
+        (!self.terms.is_id_automatic).then(|| self.tag()).flatten()
+    }
+
     /// Tells a repetition from another write with the same request id or token.
     pub fn content_hash(&self) -> u32 {
         if self.terms.previous_release.hashes_only_values() {

@@ -10,10 +10,19 @@ pub const RECEIPTS_MAX: usize = 32;
 pub const RECEIPT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 /// Receipts that a shard also keeps in memory, because a hot key uses up its stored ones at once. With their answers, up to 7 MiB.
 pub const RECENT_RECEIPTS_MAX: usize = 16 * 1024;
+/// For how long a bucket keeps the request ids that applications choose, unless it says otherwise.
+pub const REQUEST_IDS_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
+/// The same if it merges edits: a device may send a save again after weeks offline.
+pub const SAVE_IDS_KEPT_MS: u64 = 30 * REQUEST_IDS_KEPT_MS;
+pub const REQUEST_IDS_KEPT_MS_MAX: u64 = 3_650 * REQUEST_IDS_KEPT_MS;
 /// The largest view that such a receipt keeps for a replay: any counter, and small sets and maps.
 pub const REMEMBERED_VIEW_BYTES_MAX: usize = 128;
 /// Marks in one stored version. A writer whose mark is dropped is replaced by a new one, which is always safe.
 pub const MARKS_MAX: usize = 8;
+/// Those of them that tell the lives of a typed key apart: two for keys that were created concurrently, and one for a life's first write.
+pub const LIFE_MARKS_MAX: usize = 3;
+/// The writers that these leave room for: one for each of a key's usual coordinators.
+pub const WRITER_MARKS_MIN: usize = 3;
 /// Writes, or batches of operations, that wait for their turn at one key.
 pub const KEY_QUEUE_MAX: usize = 1024;
 /// How long a write waits for the states of replicas whose acknowledgements it does not need. Its key's queue waits too.

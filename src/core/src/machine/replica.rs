@@ -200,11 +200,14 @@ pub fn probe(cx: &ShardContext, from: &NodeId, message: &Message) {
                 cx.store.probe_hints(partition, key);
             }
         }
-        Message::Vote { key, .. } => {
+        Message::Vote { key, request, .. } => {
             let partition = cx.view.partition_of(key);
-            cx.store.probe_record(partition, key);
-            if cx.is_behind(partition) {
-                cx.store.probe_hints(partition, key);
+            let receipts = request.ids().iter().map(|id| key.receipt(*id));
+            for key in receipts.chain([key.clone()]) {
+                cx.store.probe_record(partition, &key);
+                if cx.is_behind(partition) {
+                    cx.store.probe_hints(partition, &key);
+                }
             }
         }
         Message::Write {

@@ -96,7 +96,9 @@ impl Voter {
             self.await_sync(cx);
         }
         match ask {
-            VoteAsk::Prepare { known, tokens } => self.prepare(cx, key, ballot, known, &tokens),
+            VoteAsk::Prepare { known, tokens, ids } => {
+                self.prepare(cx, key, ballot, known, &tokens, &ids)
+            }
             VoteAsk::Accept { proposal, is_new } => accept(cx, id, key, ballot, proposal, is_new),
             VoteAsk::Spend(claim) => spend(cx, key, claim),
         }
@@ -121,6 +123,7 @@ impl Voter {
         ballot: BallotNumber,
         known: Option<ClockHash>,
         tokens: &[WriteToken],
+        ids: &[u64],
     ) -> Answered {
         let mut promise = Promise {
             object: replica::read_as_voter(cx, key)?,
@@ -129,9 +132,14 @@ impl Voter {
         if known == Some(promise.object.clock_hash()) {
             promise.object = Object::default();
         }
+        for id in ids {
+            let kept = replica::read_as_voter(cx, &key.receipt(*id))?;
+            promise.receipts.extend(kept.receipts());
+        }
+        let is_asked_for = |it: &ProposedWrite| it.requests.iter().any(|tag| ids.contains(&tag.id));
         let accepted = cx.store.votes().accepted().get(key);
         promise.accepted = accepted
-            .filter(|it| it.ballot != ballot)
+            .filter(|it| it.ballot != ballot || is_asked_for(&it.proposal))
             .map(|it| (it.ballot, Arc::clone(&it.proposal)));
         for token in tokens {
             let id = token.id(key);

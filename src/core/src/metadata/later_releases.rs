@@ -44,7 +44,7 @@ fn a_row_of_a_later_release_is_kept_merged_and_passed_on_as_it_is() {
         (b"A subject of the future", b"whatever it says"),
         (b"~", b""),
         (b"y", b"? a policy of another kind"), // A known subject of which something new is said.
-        (b"b\x05carts", b"B a bucket of another kind"),
+        (b"b\x05carts", b"? a bucket of another kind"),
     ];
     for (subject, fact) in rows {
         let bytes = one_row(subject, fact);
@@ -120,4 +120,19 @@ fn two_nodes_speak_the_highest_version_that_both_know() {
     assert_eq!(speaks(4, 9).common(speaks(3, 5)), Some(5));
     assert_eq!(speaks(3, 3).common(speaks(3, 5)), Some(3));
     assert_eq!(speaks(3, 4).common(speaks(5, 9)), None);
+}
+
+#[test]
+fn a_tagged_bucket_of_a_later_release_is_used_and_keeps_its_bytes() {
+    // The second has N = 5, and a field that this release does not know.
+    for (fact, n) in [
+        (&b"B"[..], 3),
+        (b"B\x01\x05\x05\x02\x02\0\0\x7f\x01\x07", 5),
+    ] {
+        let bytes = one_row(b"b\x05carts", fact);
+        let catalog = Catalog::decode(bytes.clone()).expect("it is read");
+        let copies = Vec::from_iter(catalog.buckets().map(|(_, bucket)| bucket.n));
+        assert_eq!(copies, [n]);
+        assert_eq!(catalog.encode(), bytes);
+    }
 }

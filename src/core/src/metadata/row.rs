@@ -130,10 +130,14 @@ pub struct Row {
     pub fact: Fact,
     /// Fields that a later release appends to the fact.
     pub more: OwnedBytes,
+    /// It is a bucket's, in the tagged form. A row keeps the form that it was written in, because nodes compare their bytes.
+    is_tagged: bool,
 }
 
 const TEXT_BYTES_MAX: usize = 256;
 const LAWS_MAX: usize = 16;
+/// The kind of a bucket's row in the tagged form.
+const TAGGED_BUCKET: u8 = b'B';
 
 /// Flags in the byte that once held only a plugin's roles; flagged fields are encoded at the end.
 const TAG_RESOLVER: u8 = 1;
@@ -142,8 +146,12 @@ const TAG_GRADED: u8 = 4;
 
 impl Row {
     pub fn new(edit: Edit, fact: Fact) -> Self {
-        let more = OwnedBytes::default();
-        Self { edit, fact, more }
+        Self {
+            is_tagged: matches!(&fact, Fact::Bucket(bucket) if !bucket.fits_packed_row()),
+            edit,
+            fact,
+            more: OwnedBytes::default(),
+        }
     }
 
     /// Whether every node prefers this row to `other`. A removal wins over any concurrent edit; only the next generation of its
@@ -196,7 +204,13 @@ impl Row {
 
     pub(super) fn encode_fact(&self) -> Bytes {
         let mut writer = Writer::default();
-        self.fact.encode(&mut writer);
+        match &self.fact {
+            Fact::Bucket(properties) if self.is_tagged => {
+                writer.byte(TAGGED_BUCKET);
+                properties.encode_tagged(&mut writer);
+            }
+            fact => fact.encode(&mut writer),
+        }
         writer.raw(&self.more);
         writer.finish()
     }
@@ -223,24 +237,34 @@ impl Row {
             return unknown(bytes);
         }
         let mut reader = Reader::new(bytes.clone());
-        let fact = match Fact::decode(&mut reader) {
+        let is_tagged = bytes.first() == Some(&TAGGED_BUCKET);
+        let fact = if is_tagged {
+            reader.byte()?;
+            Properties::decode_tagged(&mut reader).map(Fact::Bucket)
+        } else {
+            Fact::decode(&mut reader)
+        };
+        let fact = match fact {
+            Ok(fact) if is_tagged => fact,
             Ok(fact) => fact.complete(&mut reader)?,
             Err(DecodeError::Unknown(_)) => return unknown(bytes),
             Err(error) => return Err(error),
         };
+        let mut row = Self {
+            is_tagged,
+            ..Self::new(edit, fact)
+        };
         if reader.remaining() > 0 {
             // This release omits optional fields that are empty; a later one writes them before its own. They are kept
             // with those, or the later fields would be read in their place.
-            let mut known = Writer::default();
-            fact.encode(&mut known);
-            let known = known.finish();
+            let known = row.encode_fact();
             if !bytes.starts_with(&known) {
                 return Err(DecodeError::Malformed("a fact"));
             }
             reader = Reader::new(bytes.slice(known.len()..));
         }
-        let more = reader.bytes_left(UNKNOWN_ROW_BYTES_MAX)?.into();
-        Ok(Self { edit, fact, more })
+        row.more = reader.bytes_left(UNKNOWN_ROW_BYTES_MAX)?.into();
+        Ok(row)
     }
 
     /// As rows were stored before they had lengths.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 /// What can be removed of an object. It depends only on the object, so all nodes agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Removable {
-    /// All of it: only tombstones are left. The time of the last only orders the index.
+    /// All of it: only tombstones are left, and states that they have voided. The time of the last only orders the index.
     Deleted(u64),
     /// Actors without a version, when there are too many.
     IdleActors,
@@ -43,7 +43,10 @@ impl Removable {
         if is_worn(object) && object.idle_actors().next().is_some() {
             return Some(Self::IdleActors);
         }
-        if object.values().next().is_none() {
+        if let Some(until_ms) = object.kept_until_ms() {
+            return Some(Self::Expiring(until_ms));
+        }
+        if object.values().all(|value| object.has_ended(value)) {
             let times = object.versions().map(|(_, version)| version.written_at_ms);
             return Some(Self::Deleted(times.max().unwrap_or(0)));
         }

@@ -122,6 +122,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             further,
             keeps_expired,
             order,
+            life,
         } = write;
         let is_unmerge = !originals.is_empty();
         if let ReplicaRole::Hint(_) = place {
@@ -137,6 +138,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let size_before = record.object.size_bytes();
         let receipts = covered_receipts(&record.object, &context);
         let ordinals = record.object.next_ordinals(order);
+        let typed = life.map(|step| (step, record.object.clone()));
         record.object.discard(&context);
         self.retirements.keep_out(place, key, record);
         if !keeps_expired {
@@ -177,6 +179,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             trail.receipts.truncate(DOCUMENT_RECEIPTS_MAX);
         }
         version.trail = trail.shared();
+        let lives = typed.map_or_else(Vec::new, |(step, before)| {
+            before.next_lives(step, dot, &context, version.written_at_ms)
+        });
+        version.note_lives(&lives, ordinals.len());
         version.note_ordinals(&ordinals);
         version.note_originals(actor, &originals);
         record.header = Some(actor);
@@ -194,6 +200,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             if next.originals != originals {
                 (actor, originals) = (self.unnamed_actor(&record.object), next.originals);
             }
+            next.version.note_lives(&lives, ordinals.len());
             next.version.note_ordinals(&ordinals);
             next.version.note_originals(actor, &originals);
             let dot = record.object.event(actor, next.version);

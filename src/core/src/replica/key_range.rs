@@ -4,14 +4,15 @@
 //!
 //! Invariant: neither the keys looked at nor the bytes read for one answer grow with what is stored.
 
+use super::key_span::past_receipts;
 use super::layout::{ReplicaRole, keys_range};
 use super::record::Record;
-use super::storage::{Storage, StorageError};
+use super::storage::{KeyOrder, Storage, StorageError};
 use super::store::ReplicaStore;
 use crate::causality::document::is_voided;
 use crate::causality::object::Object;
 use crate::limits::LIST_ITEMS_MAX;
-use crate::names::{BucketName, Key};
+use crate::names::{BucketName, Key, RECEIPT_PREFIX};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -154,9 +155,21 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let head = place.head(key_range.partition, &key_range.bucket);
         let range = keys_range(&head, &key_range.prefix, &key_range.after);
         let items_max = key_range.items_max.clamp(1, LIST_ITEMS_MAX);
-        self.walk(range, items_max, |stored, record| {
-            visit(stored.slice(head.len()..), record);
-        })
+        let mut ends_in_receipts = false;
+        let is_last = self.walk(range, items_max, |stored, record| {
+            let key = stored.slice(head.len()..);
+            ends_in_receipts = key.starts_with(RECEIPT_PREFIX);
+            if !ends_in_receipts {
+                visit(key, record);
+            }
+        })?;
+        if ends_in_receipts && !is_last {
+            visit(
+                past_receipts(KeyOrder::Ascending),
+                Record::default().encode(),
+            );
+        }
+        Ok(is_last)
     }
 }
 
@@ -172,7 +185,11 @@ fn may_have_rivals(object: &Object) -> bool {
 
 impl KeyFilter {
     fn is_met(self, object: &Object, wall_ms: u64) -> bool {
-        let values = object.live(wall_ms).take(2).count();
+        let live = object.live(wall_ms);
+        let values = live
+            .filter(|value| !object.has_ended(value))
+            .take(2)
+            .count();
         match self {
             Self::Live => values > 0 && !is_voided(object),
             Self::InConflict => values > 1 || (values > 0 && may_have_rivals(object)),

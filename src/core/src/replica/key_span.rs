@@ -6,6 +6,7 @@
 
 use super::storage::KeyOrder;
 use crate::collection::Separator;
+use crate::names::RECEIPT_PREFIX;
 use bytes::Bytes;
 use std::ops::Range;
 
@@ -72,6 +73,14 @@ impl ScanSpan {
             None => prefix_end(head).unwrap_or_default(), // A head begins with a letter.
         };
         behind_head(&self.start)..end
+    }
+}
+
+/// A key that is read after all receipts, and before any other key that follows them. It lets a reader pass over them in one step.
+pub fn past_receipts(order: KeyOrder) -> Bytes {
+    match order {
+        KeyOrder::Ascending => [RECEIPT_PREFIX, &[0xff; 32]].concat().into(),
+        KeyOrder::Descending => RECEIPT_PREFIX.into(),
     }
 }
 

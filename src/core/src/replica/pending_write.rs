@@ -3,6 +3,7 @@
 use super::record::{MergeLogEntry, Provenance};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
+use crate::causality::lives::LifeStep;
 use crate::causality::object::Object;
 use crate::causality::ordinals::VoteOrder;
 use crate::causality::trail::RequestTag;
@@ -39,6 +40,8 @@ pub struct PendingWrite {
     pub keeps_expired: bool,
     /// Set for a guarded write, which gets the next number in this order.
     pub order: Option<VoteOrder>,
+    /// Set in a bucket with a type.
+    pub life: Option<LifeStep>,
 }
 
 /// A version that an unmerge stores (`causality::stand_in`).
@@ -62,6 +65,7 @@ impl PendingWrite {
             further: Vec::new(),
             keeps_expired: false,
             order: None,
+            life: None,
         }
     }
 }

@@ -20,7 +20,19 @@ use bytes::Bytes;
 impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// This node's own record, if it has one and that is in memory.
     pub fn probe_record(&self, partition: PartitionId, key: &Key) -> Option<Bytes> {
+        self.probe_receipts(partition, key);
         self.storage.get(&object_key(partition, key)).ok()?
+    }
+
+    /// For `keep_receipts`, which any write of the key may call.
+    fn probe_receipts(&self, partition: PartitionId, key: &Key) {
+        if let Some(accepted) = self.votes.accepted().get(key) {
+            for receipt in accepted.proposal.kept_receipts() {
+                let key = key.receipt(receipt.tag.id);
+                drop(self.storage.get(&object_key(partition, &key)));
+                self.probe_log(partition, &key, false);
+            }
+        }
     }
 
     pub fn probe_hints(&self, partition: PartitionId, key: &Key) {
@@ -81,6 +93,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         for key in keys {
             if presence == Presence::Unknown {
                 self.probe_record(partition, key);
+            } else {
+                self.probe_receipts(partition, key);
             }
             self.probe_log(partition, key, has_merges);
         }

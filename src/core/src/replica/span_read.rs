@@ -6,12 +6,12 @@
 //! not the number of partitions.
 
 use super::hint_index::HintIndex;
-use super::key_span::ScanSpan;
+use super::key_span::{ScanSpan, past_receipts};
 use super::layout::ReplicaRole;
 use super::record::Record;
 use super::storage::{KeyOrder, ReadLimit, Storage, StorageError};
 use crate::causality::object::{ClockHash, Object};
-use crate::names::{BucketName, NodeId, RequestId};
+use crate::names::{BucketName, NodeId, RECEIPT_PREFIX, RequestId};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
@@ -197,8 +197,12 @@ impl SpanRead {
             let has_more = turn.is_reached(found.len(), bytes);
             for (place, record) in found {
                 let key = place.slice(cursor.head.len()..);
-                cursor.last = Some(key.clone());
-                window.add(key, record, &cursor);
+                if key.starts_with(RECEIPT_PREFIX) {
+                    cursor.last = Some(past_receipts(span.order));
+                } else {
+                    cursor.last = Some(key.clone());
+                    window.add(key, record, &cursor);
+                }
             }
             if has_more {
                 cursor.turns += 1;

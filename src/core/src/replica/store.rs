@@ -364,6 +364,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         (replaced, arrival): (Vec<MergeLogEntry>, Arrival),
         counted: Option<&Counted>,
     ) -> Result<(), StorageError> {
+        if *place == ReplicaRole::Home {
+            self.keep_receipts(key, &record.object)?;
+        }
         if *place != ReplicaRole::Home {
             self.attestations.strike(partition, key);
         } else if let Some(candidate) = RemovalCandidate::of(partition, key, &record.object) {
@@ -509,7 +512,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let usage = Usage::new(key, object);
         self.usage.on_changed(partition, key, counted.usage, usage);
         let stands = fingerprint(key, object);
-        if stands != counted.stood {
+        if stands != counted.stood && !key.is_receipt() {
             self.changes.push(KeyChange::of(key, object));
         }
         let after = match counted.with_merges {

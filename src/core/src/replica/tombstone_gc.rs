@@ -4,7 +4,7 @@
 //! truncated clock misstates causality. Does not decide when: `repair::proof` shows that it is time.
 //!
 //! Invariant: a record is removed only if it is exactly the object that was attested, and never a version that holds a value
-//! unless its time has passed by the clock of every node.
+//! unless a delete has voided it, or its time has passed by the clock of every node.
 
 use super::attestations::ProofId;
 use super::candidates::{Removable, RemovalCandidate};

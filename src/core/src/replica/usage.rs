@@ -29,7 +29,10 @@ pub struct Usage {
 impl Usage {
     /// What one record holds.
     pub fn new(key: &Key, object: &Object) -> Self {
-        let has_value = object.values().next().is_some() && !is_voided(object);
+        if key.is_receipt() {
+            return Self::default();
+        }
+        let has_value = object.values().any(|value| !object.has_ended(value)) && !is_voided(object);
         let values = object.values().filter_map(Version::bytes).map(Bytes::len);
         let bytes = key.bytes().len() + values.sum::<usize>();
         Self {

@@ -147,7 +147,8 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
       properties.write_zones > 0 && ["Zones that acknowledge", properties.write_zones],
       pr + pw > 0 && ["PR / PW", `${pr} / ${pw}`],
       ["Acknowledged", enumText(properties.ack, "ACK_")],
-      (properties.write_tokens || properties.exact) && ["Write tokens", "on"],
+      properties.write_tokens === false && !properties.exact && ["Write tokens", "off"],
+      Number(properties.keep_request_ids_ms) > 0 && ["Request ids are kept for", duration(properties.keep_request_ids_ms)],
       ["Value size limit", size(properties.value_bytes_max)],
       ["Time to live", Number(properties.ttl_ms) > 0 ? duration(properties.ttl_ms) : "no expiry"],
       properties.type &&

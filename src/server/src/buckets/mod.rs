@@ -265,6 +265,7 @@ impl BucketsService {
         let mut warnings = development::fit_defaults(&self.node, &asked, &mut properties);
         lookup::check_durability(&self.node, &properties)?;
         self.check_zones(&properties)?;
+        self.check_readable(&properties)?;
         for digest in Vec::from_iter(properties.plugins()) {
             checks.provide(digest).await?;
         }
@@ -283,6 +284,17 @@ impl BucketsService {
         Ok((properties, warnings))
     }
 
+    fn check_readable(&self, properties: &Properties) -> Result<(), Status> {
+        let previous_release = self.node.snapshot().previous_release();
+        if properties.keep_request_ids_ms.is_some() && previous_release.reads_no_tagged_rows() {
+            return Err(status::invalid(
+                Reason::BadProperties,
+                "nodes of 0.5.0 do not know `keep_request_ids`; set it when all nodes have been upgraded",
+            ));
+        }
+        Ok(())
+    }
+
     /// Checks what an update changes. The rest was checked when it was set, and the cluster may have another size
     /// now. Returns the plugins' warnings.
     async fn check_change(
@@ -291,6 +303,7 @@ impl BucketsService {
         wanted: &Properties,
     ) -> Result<Vec<String>, Status> {
         check_fixed(before, wanted)?;
+        self.check_readable(wanted)?;
         protection::check_refills(&self.node.snapshot().placement, before, wanted)?;
         let replication = |it: &Properties| (it.n, it.r, it.w, it.zoning);
         if replication(wanted) != replication(before) {

@@ -146,7 +146,7 @@ fn survivors_warning(node: &Node, key: &Key) -> &'static str {
     let snapshot = node.membership.peek();
     match snapshot.catalog.bucket(key.bucket()) {
         Some(bucket) if bucket.is_typed() => {
-            "a write that the context does not cover keeps the key's whole state; delete without a context, or apply `reset` or `clear`"
+            "the key has a state that this delete does not reach, for example because it was created again since the context was read; delete it without a context"
         }
         _ => {
             "the key still has a value that the context does not cover; get it, and delete it with the new context"

@@ -371,9 +371,13 @@ impl MembershipHandle {
     async fn edit_as_expected(
         &self,
         name: &BucketName,
-        properties: Properties,
+        mut properties: Properties,
         expected: Expected,
     ) -> Result<(Properties, usize), MembershipError> {
+        if self.snapshot().previous_release().reads_no_tagged_rows() {
+            // Beside such a node, tokens are off unless the row asks for them.
+            properties.write_tokens.take_if(|is_on| !*is_on);
+        }
         let subject = Subject::Bucket(name.clone());
         let written = self.edit(subject, Fact::Bucket(properties), expected);
         let Fact::Bucket(written) = *written.await? else {

@@ -138,6 +138,7 @@ class Properties(_message.Message):
     KEEP_EXPIRY_FIELD_NUMBER: _builtins.int
     EDITS_FIELD_NUMBER: _builtins.int
     WRITE_TOKENS_FIELD_NUMBER: _builtins.int
+    KEEP_REQUEST_IDS_MS_FIELD_NUMBER: _builtins.int
     n: _builtins.int
     """Replicas of each key; default 3."""
     r: _builtins.int
@@ -222,8 +223,12 @@ class Properties(_message.Message):
     `union`. An update that gives a bucket without edits its first such resolver must name it too.
     """
     write_tokens: _builtins.bool
-    """The clients send a token with each write, and repeat the write if its node is lost. Default false; an `exact` bucket has
+    """The clients send a token with each write, and repeat the write if its node is lost. Default true; an `exact` bucket has
     tokens in any case. See docs/reference/write-tokens.md.
+    """
+    keep_request_ids_ms: _builtins.int
+    """For how long a request id that an application chose counts once, up to 3,650 days. Default one day, or 30 days with `edits`. A
+    change applies to later writes. See docs/conditions.md.
     """
     @_builtins.property
     def resolver(self) -> Global___Binding: ...
@@ -273,10 +278,11 @@ class Properties(_message.Message):
         keep_expiry: _builtins.bool | None = ...,
         edits: _builtins.bool | None = ...,
         write_tokens: _builtins.bool | None = ...,
+        keep_request_ids_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_tokens", b"_write_tokens", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_tokens", b"write_tokens", "write_zones", b"write_zones"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_keep_request_ids_ms", b"_keep_request_ids_ms", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_tokens", b"_write_tokens", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "keep_request_ids_ms", b"keep_request_ids_ms", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_tokens", b"write_tokens", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_tokens", b"_write_tokens", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "collection_separator", b"collection_separator", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "request_ids", b"request_ids", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_tokens", b"write_tokens", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_changes_bytes", b"_changes_bytes", "_changes_ms", b"_changes_ms", "_dw", b"_dw", "_edits", b"_edits", "_exact", b"_exact", "_keep_expiry", b"_keep_expiry", "_keep_request_ids_ms", b"_keep_request_ids_ms", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_tokens", b"_write_tokens", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "changes_bytes", b"changes_bytes", "changes_ms", b"changes_ms", "collection_separator", b"collection_separator", "dw", b"dw", "edits", b"edits", "exact", b"exact", "keep_expiry", b"keep_expiry", "keep_request_ids_ms", b"keep_request_ids_ms", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "request_ids", b"request_ids", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_tokens", b"write_tokens", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestors: _TypeAlias = _typing.Literal["ancestors"]  # noqa: Y015
     _WhichOneofArgType__ancestors: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors"]  # noqa: Y015
@@ -292,6 +298,8 @@ class Properties(_message.Message):
     _WhichOneofArgType__exact: _TypeAlias = _typing.Literal["_exact", b"_exact"]  # noqa: Y015
     _WhichOneofReturnType__keep_expiry: _TypeAlias = _typing.Literal["keep_expiry"]  # noqa: Y015
     _WhichOneofArgType__keep_expiry: _TypeAlias = _typing.Literal["_keep_expiry", b"_keep_expiry"]  # noqa: Y015
+    _WhichOneofReturnType__keep_request_ids_ms: _TypeAlias = _typing.Literal["keep_request_ids_ms"]  # noqa: Y015
+    _WhichOneofArgType__keep_request_ids_ms: _TypeAlias = _typing.Literal["_keep_request_ids_ms", b"_keep_request_ids_ms"]  # noqa: Y015
     _WhichOneofReturnType__merge_on_put: _TypeAlias = _typing.Literal["merge_on_put"]  # noqa: Y015
     _WhichOneofArgType__merge_on_put: _TypeAlias = _typing.Literal["_merge_on_put", b"_merge_on_put"]  # noqa: Y015
     _WhichOneofReturnType__n: _TypeAlias = _typing.Literal["n"]  # noqa: Y015
@@ -336,6 +344,8 @@ class Properties(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__exact) -> _WhichOneofReturnType__exact | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_expiry) -> _WhichOneofReturnType__keep_expiry | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_request_ids_ms) -> _WhichOneofReturnType__keep_request_ids_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__merge_on_put) -> _WhichOneofReturnType__merge_on_put | None: ...
     @_typing.overload
@@ -589,7 +599,7 @@ class Bucket(_message.Message):
     validator_level: _builtins.str
     """The validator's level, which decides what it is shown: `stored` or `views`. Empty without a validator."""
     uses_write_tokens: _builtins.bool
-    """Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`."""
+    """Whether clients are to send write tokens: the bucket has not turned `write_tokens` off, or is `exact`."""
     is_merge_on_put_withheld: _builtins.bool
     """Merge on put is off because of the law check or an incident, not because an operator has turned it off."""
     needs_edits_choice: _builtins.bool

@@ -95,6 +95,7 @@ impl PutPreview {
             }
             PutStep::ReadLocal => {
                 let local = LocalCopy {
+                    kept: &[],
                     retained: &[],
                     object: &self.object,
                     recent: &RecentReceipts::default(),

@@ -1,13 +1,14 @@
 //! Recognises a repeated request by its id.
 //!
-//! Receipts are stored with a key's versions. A hot key uses those up at once, so a shard also remembers its latest ones.
+//! The latest receipts are stored with a key's versions. A hot key uses those up at once, so a shard also remembers its latest ones.
+//! An id that an application chose has a record of its own as well, which the key's voters look up.
 //!
-//! Invariant: a request counts as stored only if the local copy knows of its dot, so replicating that copy acknowledges it.
+//! Invariant: a request counts as stored only if a majority has it, or if replicating the local copy acknowledges it.
 
 use super::answers::FirstAnswer;
 use crate::causality::dot::{Actor, Dot, Incarnation};
 use crate::causality::object::Object;
-use crate::causality::trail::RequestTag;
+use crate::causality::trail::{Receipt, RequestTag};
 use crate::coordinator::request::{PutError, PutRequest, Rejection};
 use crate::limits::writes::RECENT_RECEIPTS_MAX;
 use std::collections::{BTreeMap, VecDeque};
@@ -54,18 +55,19 @@ impl RecentReceipts {
         self.contents.get(&(tag.id, dot))?.1.clone()
     }
 
-    /// The dot under which this request went into `object`, if that is remembered here or in the object.
+    /// The dot under which this request was stored, if that is remembered here, in the object or in a kept receipt.
     pub(super) fn find(
         &self,
         request: &PutRequest,
         object: &Object,
+        kept: &[Receipt],
     ) -> Result<Option<Dot>, PutError> {
         let Some(tag) = request.tag() else {
             return Ok(None);
         };
         let stored = object
-            .versions()
-            .flat_map(|(_, version)| version.receipts())
+            .receipts()
+            .chain(kept)
             .filter(|receipt| receipt.tag.id == tag.id)
             .map(|receipt| (receipt.dot, receipt.tag.content));
         let recent = self

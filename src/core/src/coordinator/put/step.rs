@@ -10,6 +10,7 @@ use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::causality::ordinals::VoteOrder;
+use crate::causality::trail::Receipt;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::scope::ScopeKind;
@@ -82,6 +83,8 @@ pub struct LocalCopy<'a> {
     pub object: &'a Object,
     /// The merge log, which is read only for an unmerge.
     pub retained: &'a [MergeLogEntry],
+    /// The receipts that the key's voters have found.
+    pub kept: &'a [Receipt],
     pub recent: &'a RecentReceipts,
     pub backings: &'a Backings,
     pub now: Now,
@@ -91,7 +94,7 @@ impl LocalCopy<'_> {
     /// The dot under which this request went into the object, if its token or its id shows that it did.
     pub(super) fn earlier_dot(&self, request: &PutRequest) -> Result<Option<Dot>, PutError> {
         match self.backings.find(request, self.object)? {
-            None => self.recent.find(request, self.object),
+            None => self.recent.find(request, self.object, self.kept),
             found => Ok(found),
         }
     }

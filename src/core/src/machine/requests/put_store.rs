@@ -84,6 +84,7 @@ pub fn read_local(
     let local = LocalCopy {
         object: &object,
         retained: &retained,
+        kept: put.vote.as_ref().map_or(&[], |vote| &vote.receipts),
         recent,
         backings: &cx.backings,
         now: cx.now,

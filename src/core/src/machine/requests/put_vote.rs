@@ -28,7 +28,9 @@ pub fn await_mandate(
         votes.step(cx, &voted, |vote, _, _| vote.await_grant(id));
         return Some(PutStep::Wait);
     };
-    put.vote.as_mut()?.ballot = Some(mandate.ballot);
+    let progress = put.vote.as_mut()?;
+    progress.ballot = Some(mandate.ballot);
+    progress.receipts = votes.get(&voted)?.receipts(id);
     let is_unsure = |write: &ClientWrite| {
         let mut used = write.request.terms.token.iter();
         // Another zone's vote may have decided a token that does not name this node.

@@ -57,7 +57,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         record_bytes: usize,
     ) -> Result<(), StorageError> {
         self.mark_gap(partition)?;
-        if let Some(journal) = self.journals.get(key.bucket(), partition) {
+        if let Some(journal) = self.journals.get(key.bucket(), partition)
+            && !key.is_receipt()
+        {
             let journal = self.append(
                 key.bucket(),
                 partition,

@@ -5,10 +5,11 @@
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::causality::ordinals::VoteOrder;
-use crate::causality::trail::RequestTag;
+use crate::causality::trail::{Receipt, RequestTag};
 use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::PEER_MESSAGE_BYTES_MAX;
+use crate::names::Key;
 use crate::replica::pending_write::Coordinated;
 use crate::replica::record::MergeLogEntry;
 use bytes::Bytes;
@@ -32,6 +33,8 @@ pub struct ProposedWrite {
     pub requests: Vec<RequestTag>,
     /// The claims of its write tokens, in canonical bytes.
     pub claims: Bytes,
+    /// For how long their receipts are kept as records of their own. None if the clients have made the ids up.
+    pub keeps_ids_ms: Option<u64>,
 }
 
 /// What has become of a proposal, as far as a copy of its key shows.
@@ -85,6 +88,28 @@ impl ProposedWrite {
         }
     }
 
+    /// The receipts that outlast its version, if it is stored.
+    pub fn kept_receipts(&self) -> impl Iterator<Item = Receipt> {
+        let Coordinated { dot, object, .. } = &self.written;
+        let requests = self.requests.iter().filter(|_| self.keeps_ids_ms.is_some());
+        requests.map(|&tag| Receipt {
+            tag,
+            dot: *dot,
+            at_ms: object.version(*dot).map_or(0, |own| own.written_at_ms),
+        })
+    }
+
+    /// Those receipts as they are stored, for the proposal's key.
+    pub fn receipt_records(&self, key: &Key) -> impl Iterator<Item = (Key, Object)> {
+        self.kept_receipts().map(|receipt| {
+            let until_ms = receipt.at_ms.saturating_add(self.keeps_ids_ms.unwrap_or(0));
+            (
+                key.receipt(receipt.tag.id),
+                receipt.kept_until(until_ms.max(1)),
+            )
+        })
+    }
+
     pub fn size_bytes(&self) -> usize {
         let replaced = self.written.replaced.iter().map(MergeLogEntry::size_bytes);
         self.written.object.size_bytes() + replaced.sum::<usize>() + self.claims.len()
@@ -99,6 +124,7 @@ impl ProposedWrite {
         });
         writer.list(self.requests.iter(), |writer, tag| tag.encode(writer));
         writer.bytes(&self.claims);
+        writer.optional(self.keeps_ids_ms, |ms, writer| writer.number(ms));
     }
 
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
@@ -114,6 +140,7 @@ impl ProposedWrite {
             },
             requests: reader.list(RequestTag::decode)?,
             claims: reader.bytes("claims", PEER_MESSAGE_BYTES_MAX)?,
+            keeps_ids_ms: reader.optional(Reader::number)?,
         })
     }
 }

@@ -8,7 +8,7 @@ use crate::limits::SLICE_ITEMS_MAX;
 use crate::names::{Key, Millis, RequestId};
 use crate::replica::layout::{ReplicaRole, behind, ceiling_key, vote_at, vote_key, votes_range};
 use crate::replica::storage::{Batch, Storage, StorageError};
-use crate::replica::store::ReplicaStore;
+use crate::replica::store::{ReplicaStore, WriteError};
 use crate::replica::walk::walk;
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
@@ -68,6 +68,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             } else {
                 written.object.clone()
             };
+            self.keep_receipts(key, &decided)?;
             let mut batch = Batch::default();
             let row = encode_row(accepted.ballot, Some(&accepted.proposal));
             batch.put(vote_key(accepted.partition, key), row);
@@ -81,11 +82,39 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Removes a key's proposal although no write of its record does. `decided` is the record, if that shows its fate.
     pub fn drop_proposal(&mut self, key: &Key, decided: &Object) -> Result<(), StorageError> {
+        self.keep_receipts(key, decided)?;
         if let Some(accepted) = self.votes.accepted.get(key) {
             let mut batch = Batch::default();
             batch.delete(vote_key(accepted.partition, key));
             self.apply_guarded(batch)?;
             self.votes.on_removed(key, decided);
+        }
+        Ok(())
+    }
+
+    /// Stores the receipts of a key's proposal if `decided` has that write. Call it before the proposal's row goes, so that a voter
+    /// always has one of the two.
+    pub(in crate::replica) fn keep_receipts(
+        &mut self,
+        key: &Key,
+        decided: &Object,
+    ) -> Result<(), StorageError> {
+        let accepted = self.votes.accepted.get(key);
+        let stored = accepted.filter(|it| it.proposal.fate_in(decided) == ProposalFate::Stored);
+        let Some(AcceptedWrite {
+            partition,
+            proposal,
+            ..
+        }) = stored.cloned()
+        else {
+            return Ok(());
+        };
+        for (key, record) in proposal.receipt_records(key) {
+            match self.write(&ReplicaRole::Home, partition, &key, record, &[]) {
+                Err(WriteError::Storage(error)) => return Err(error),
+                // A record that is too large for another receipt has some with this id already.
+                Ok(_) | Err(WriteError::Unreadable { .. }) => {}
+            }
         }
         Ok(())
     }
@@ -165,7 +194,7 @@ mod tests {
     #[test]
     fn stored_rows_keep_their_bytes() {
         const CEILING: &[u8] = b"\x01\x02\x03\0\0\0\0\0\0\0\x04\0";
-        const ACCEPTED: &[u8] = b"\x01\x02\x03\0\0\0\0\0\0\0\x04\x01\x03\0\0\0\0\0\0\0\x06\x01\x01\x01\x01\0\0\0\0\0\0\0\x06\x01\x01\x01\x10\x05\0\0\x01v\x01\0\0\0\0\0\0\0\0\x03\x01\0\0\0\x01\0\0\0\0\0\0\0\x07\x08\x01\0";
+        const ACCEPTED: &[u8] = b"\x01\x02\x03\0\0\0\0\0\0\0\x04\x01\x03\0\0\0\0\0\0\0\x06\x01\x01\x01\x01\0\0\0\0\0\0\0\x06\x01\x01\x01\x10\x05\0\0\x01v\x01\0\0\0\0\0\0\0\0\x03\x01\0\0\0\x01\0\0\0\0\0\0\0\x07\x08\x01\0\x01\x09";
         let ballot = BallotNumber {
             era: 2,
             round: 3,
@@ -184,6 +213,7 @@ mod tests {
             },
             requests: vec![RequestTag { id: 7, content: 8 }],
             claims: Bytes::from_static(b"\0"),
+            keeps_ids_ms: Some(9),
         };
         for (row, proposal) in [(CEILING, None), (ACCEPTED, Some(proposal))] {
             assert_eq!(encode_row(ballot, proposal.as_ref()), row);

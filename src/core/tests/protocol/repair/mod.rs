@@ -36,6 +36,7 @@ mod moving;
 mod pressure;
 mod quorums;
 mod reading;
+mod receipts;
 mod released;
 mod removal;
 mod restoring;

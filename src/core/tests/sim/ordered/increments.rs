@@ -3,6 +3,8 @@
 use super::cluster::{counter_bucket, delete, get_by, increment, key, start};
 use super::counter::{ActorChoice, Counter, INCREMENTS, count_in, is_refused, sum_in};
 use rand::RngExt as _;
+use rejoin_core::causality::context::Context;
+use rejoin_core::causality::dot::Dot;
 use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Ttl};
 use rejoin_core::names::ClientId;
 use rejoin_sim::service::{Outcome, Service, is_unknown};
@@ -12,7 +14,7 @@ const CLIENTS: u64 = 5;
 /// Fewer than an octal digit can count.
 const ATTEMPTS_MAX: u8 = 4;
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 struct Increment {
     attempts: u8,
     /// Attempts that were not told that nothing was stored.
@@ -20,6 +22,8 @@ struct Increment {
     is_acknowledged: bool,
     /// A delete has seen it, or it was part of a value that has expired.
     may_vanish: bool,
+    /// What its latest stored attempt has seen, if that is known.
+    seen: Option<Context>,
 }
 
 struct Run {
@@ -37,6 +41,12 @@ struct Run {
     unsent: u8,
     /// The increment that each client is sending; it is deleting if it has none.
     sending: BTreeMap<ClientId, u8>,
+    /// The sum that each deleting client has read.
+    deleting: BTreeMap<ClientId, u128>,
+    /// The deletes that may have ended a life of the key, with their dots if they were acknowledged.
+    endings: Vec<Option<Dot>>,
+    /// The sums that deletes have reported as gone.
+    deleted: Vec<u128>,
 }
 
 /// Returns the number of joins and departures that ended during the run.
@@ -59,6 +69,9 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
         increments: vec![Increment::default(); INCREMENTS.into()],
         unsent: INCREMENTS,
         sending: BTreeMap::new(),
+        deleting: BTreeMap::new(),
+        endings: Vec::new(),
+        deleted: Vec::new(),
     };
     (0..CLIENTS).for_each(|client| run.pause(ClientId(client)));
     let mut busy = CLIENTS;
@@ -69,6 +82,7 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
             (client, Outcome::Got(Ok(found))) => {
                 let seen = Counter::merged(found.siblings.iter().map(|(_, version)| version));
                 run.excuse(seen.sum());
+                run.deleting.insert(client, seen.sum());
                 let request = PutRequest {
                     context: found.context,
                     ..delete()
@@ -78,6 +92,7 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
             (client, Outcome::Put(outcome)) if run.sending.contains_key(&client) => {
                 run.on_outcome(client, outcome)?
             }
+            (client, Outcome::Put(outcome)) => run.on_deleted(client, outcome),
             (client, _) => run.pause(client),
         }
     }
@@ -135,6 +150,9 @@ impl Run {
         match &outcome {
             Ok(reply) => {
                 record.is_acknowledged = true;
+                if !reply.is_replayed {
+                    record.seen = Some(reply.context.clone());
+                }
                 let view = reply.view.as_ref().and_then(|view| view.bytes());
                 let sum = view.map_or(0, |view| sum_in(view));
                 if !reply.is_replayed && count_in(sum, number) == 0 {
@@ -156,6 +174,27 @@ impl Run {
             self.pause(client);
         }
         Ok(())
+    }
+
+    fn on_deleted(&mut self, client: ClientId, outcome: Result<Box<PutReply>, PutError>) {
+        let sum = self.deleting.remove(&client).expect("it is deleting");
+        // Under faults, a get can miss a state that the delete's context still reaches.
+        let may_end = sum > 0 || self.has_faults || self.expires;
+        match outcome {
+            Ok(reply) if may_end => {
+                self.endings.push(Some(reply.dot));
+                self.deleted.push(sum);
+            }
+            Err(error) if is_unknown(&error) => self.endings.push(None),
+            _ => {}
+        }
+        self.pause(client);
+    }
+
+    /// Whether no delete is concurrent with it, or later.
+    fn follows_deletes(&self, record: &Increment) -> bool {
+        let is_seen = |dot| record.seen.as_ref().is_some_and(|seen| seen.covers(dot));
+        self.endings.iter().all(|dot| dot.is_some_and(is_seen))
     }
 
     fn excuse(&mut self, sum: u128) {
@@ -184,10 +223,17 @@ impl Run {
         for version in &expired {
             self.excuse(Counter::merged([version]).sum());
         }
-        let sum = Counter::merged(object.live(wall_ms)).sum();
+        let sum = Counter::merged(object.live(wall_ms).filter(|it| !object.has_ended(it))).sum();
         for (record, number) in self.increments.iter().zip(0..) {
-            if record.is_acknowledged && !record.may_vanish && count_in(sum, number) == 0 {
+            let is_there = count_in(sum, number) > 0;
+            let is_owed = record.is_acknowledged && !record.may_vanish;
+            if is_owed && self.follows_deletes(record) && !is_there {
                 return Err(format!("increment {number} was acknowledged, and is lost"));
+            }
+            let was_deleted = self.deleted.iter().any(|sum| count_in(*sum, number) > 0);
+            if was_deleted && is_there && record.attempts == 1 && !self.has_faults && !self.expires
+            {
+                return Err(format!("increment {number} was deleted, and has returned"));
             }
         }
         self.check_counts(sum)

@@ -2,6 +2,7 @@
 //!
 //! A scenario of its own. It draws from no random stream of the main simulation, whose kept seeds therefore replay as before.
 
+mod calls;
 mod cluster;
 mod conditions;
 mod counter;

@@ -3,6 +3,7 @@
 //! Clients either append their number to a list if it has not changed, or add it to a counter under a request id. Meanwhile links
 //! break, nodes crash, freeze and fall sick, clocks go back, and members, disks and N change.
 
+use super::calls::Calls;
 use super::cluster::{counter_bucket, get_by, increment, key, put, start_on};
 use super::counter::{ActorChoice, Counter, count_in, is_refused};
 use super::{assert_caught, survey};
@@ -14,6 +15,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::put::votes::exchange::VoteAnswer;
 use rejoin_core::coordinator::request::{GetReply, PutError, PutRequest};
+use rejoin_core::limits::writes::RECEIPTS_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::metadata::row::{Fact, Subject};
@@ -29,9 +31,12 @@ use std::collections::BTreeMap;
 const SEEDS: u64 = 600;
 const CLIENTS: u64 = 4;
 const NEMESIS: ClientId = ClientId(CLIENTS);
-/// No more than a key keeps receipts for.
 const WRITES: u8 = 30;
 const ATTEMPTS_MAX: u8 = 4;
+/// An increment whose digit, and those that it overflows into, no other has.
+const FILLER: u8 = WRITES + 1;
+/// A voter has no vote for a moment after its start.
+const RESTART_MS: u64 = 2_500;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Defect {
@@ -39,6 +44,7 @@ enum Defect {
     IgnoresPromises,
     HidesCopies,
     HidesProposals,
+    HidesReceipts,
     IdsGuardNothing,
 }
 
@@ -73,14 +79,24 @@ struct Run {
     refused: Vec<u8>,
     /// The acknowledged successor of each list.
     winners: BTreeMap<Vec<u8>, u8>,
+    calls: Calls,
 }
 
 /// Returns how many writes were acknowledged.
 fn run(seed: u64, defect: Defect) -> Result<usize, String> {
     let mut run = Run::new(seed, defect);
     run.work()?;
-    run.check_end()
-        .map_err(|violation| format!("{violation} ({:?})", run.change))?;
+    let change = run.change;
+    let describe = |violation| format!("{violation} ({change:?})");
+    let object = run.check_end().map_err(describe)?;
+    if object.values().count() > 1 {
+        return Err(describe(format!("a loser is stored: {object:?}")));
+    }
+    if run.is_counter {
+        // This mixes in ordinary writes, which may leave siblings.
+        run.repeat_late();
+        run.check_end().map_err(describe)?;
+    }
     Ok(run.acknowledged.len())
 }
 
@@ -124,6 +140,7 @@ impl Run {
             Defect::IgnoresPromises => ignore_promises,
             Defect::HidesCopies => hide_copies,
             Defect::HidesProposals => hide_proposals,
+            Defect::HidesReceipts => hide_receipts,
             Defect::None | Defect::IdsGuardNothing => |_| {},
         };
         let mut service = start_on(seed, layout, ActorChoice::Given);
@@ -141,6 +158,7 @@ impl Run {
             acknowledged: Vec::new(),
             refused: Vec::new(),
             winners: BTreeMap::new(),
+            calls: Calls::default(),
         }
     }
 
@@ -205,6 +223,7 @@ impl Run {
             }
         };
         request.terms.is_id_automatic = self.defect == Defect::IdsGuardNothing;
+        self.calls.begin(number, &request);
         let sent = Sent {
             request,
             number,
@@ -254,6 +273,7 @@ impl Run {
         outcome: Result<(), PutError>,
     ) -> Result<(), String> {
         let sent = self.sent.get_mut(&client).expect("it has a write");
+        self.calls.on_outcome(sent.number, &outcome);
         sent.may_be_stored |= outcome.as_ref().err().is_none_or(is_unknown);
         if outcome.is_ok() && !self.acknowledged.contains(&sent.number) {
             self.acknowledged.push(sent.number);
@@ -274,6 +294,34 @@ impl Run {
             self.pause(client);
         }
         Ok(())
+    }
+
+    /// Sends each acknowledged increment again, when neither its key nor any process remembers it.
+    fn repeat_late(&mut self) {
+        for filler in 0..2 * RECEIPTS_MAX {
+            let mut request = increment(FILLER);
+            request.terms.request_id = format!("filler-{filler}").into();
+            request.terms.is_id_automatic = true;
+            self.put_alone(request);
+        }
+        self.service.restart_all();
+        self.service.run_for(RESTART_MS);
+        for number in self.acknowledged.clone() {
+            if number.is_multiple_of(3) {
+                self.disturb();
+            }
+            self.put_alone(increment(number));
+        }
+    }
+
+    fn put_alone(&mut self, request: PutRequest) {
+        let put = Event::Put {
+            client: NEMESIS,
+            request: Box::new(request),
+            timeout_ms: TIMEOUT_MS,
+        };
+        self.submit(NEMESIS, put);
+        self.service.next_outcome();
     }
 
     fn disturb(&mut self) {
@@ -355,7 +403,7 @@ impl Run {
         }
     }
 
-    fn check_end(&mut self) -> Result<(), String> {
+    fn check_end(&mut self) -> Result<Object, String> {
         self.repair();
         self.service.set_lossy(false);
         for _ in 0..60 {
@@ -372,15 +420,12 @@ impl Run {
         if let Some(number) = (0..WRITES).find(|number| count(*number) > 1 && self.is_counter) {
             return Err(format!("{number} counts twice"));
         }
-        if object.values().count() > 1 {
-            return Err(format!("a loser is stored: {object:?}"));
-        }
         if let Some(number) = self.acknowledged.iter().find(|it| count(**it) != 1) {
             return Err(format!("{number} was acknowledged, and is lost"));
         }
         match self.refused.iter().find(|number| count(**number) > 0) {
             Some(number) => Err(format!("{number} was refused, and is stored")),
-            None => Ok(()),
+            None => Ok(object),
         }
     }
 
@@ -434,6 +479,17 @@ fn hide_proposals(message: &mut Message) {
     }
 }
 
+fn hide_receipts(message: &mut Message) {
+    if let Message::VoteReply {
+        outcome: Ok(answer),
+        ..
+    } = message
+        && let VoteAnswer::Promised(promise) = &mut **answer
+    {
+        promise.receipts.clear();
+    }
+}
+
 #[test]
 fn survey_finds_one_order_of_guarded_writes() {
     survey("survey_finds_one_order", SEEDS, |seed| {
@@ -476,4 +532,24 @@ fn request_id_without_a_vote_is_caught() {
     assert_caught("counts twice", |seed| {
         run(2 * seed, Defect::IdsGuardNothing)
     });
+}
+
+#[test]
+fn voter_that_hides_a_kept_receipt_is_caught() {
+    assert_caught("counts twice", |seed| run(2 * seed, Defect::HidesReceipts));
+}
+
+/// `.ci/run linearizable` builds the checker, and names it in `REJOIN_CHECKER`.
+#[test]
+#[ignore = "needs Porcupine"]
+fn porcupine_finds_conditional_writes_linearizable_unless_a_voter_is_broken() {
+    let checker =
+        std::env::var("REJOIN_CHECKER").expect("the path of tests/linearizable's program");
+    let judge = |seed: u64, defect| {
+        let mut run = Run::new(seed | 1, defect);
+        drop(run.work()); // Porcupine has to find a violation by itself.
+        run.calls.judge(&checker)
+    };
+    survey("porcupine_finds", SEEDS, |seed| judge(seed, Defect::None));
+    assert_caught("not linearizable", |seed| judge(seed, Defect::HidesCopies));
 }

@@ -292,12 +292,20 @@ export declare type Properties = Message<"rejoin.v1.Properties"> & {
   edits?: boolean | undefined;
 
   /**
-   * The clients send a token with each write, and repeat the write if its node is lost. Default false; an `exact` bucket has
+   * The clients send a token with each write, and repeat the write if its node is lost. Default true; an `exact` bucket has
    * tokens in any case. See docs/reference/write-tokens.md.
    *
    * @generated from field: optional bool write_tokens = 48;
    */
   writeTokens?: boolean | undefined;
+
+  /**
+   * For how long a request id that an application chose counts once, up to 3,650 days. Default one day, or 30 days with `edits`. A
+   * change applies to later writes. See docs/conditions.md.
+   *
+   * @generated from field: optional uint64 keep_request_ids_ms = 49;
+   */
+  keepRequestIdsMs?: bigint | undefined;
 };
 
 /**
@@ -561,7 +569,7 @@ export declare type Bucket = Message<"rejoin.v1.Bucket"> & {
   validatorLevel: string;
 
   /**
-   * Whether clients are to send write tokens: the bucket has `write_tokens` or `exact`.
+   * Whether clients are to send write tokens: the bucket has not turned `write_tokens` off, or is `exact`.
    *
    * @generated from field: bool uses_write_tokens = 26;
    */

@@ -41,7 +41,8 @@ pub fn decide(
         let document = edits::current_document(&turn).await?;
         conditions::check(&mut turn, document.as_ref())?;
 
-        let proposal = match turn.method {
+        let life = turn.life_step();
+        let mut proposal = match turn.method {
             WriteMethod::Value => values::put(&mut turn).await?,
             WriteMethod::Save => {
                 edits::save(&mut turn, document.expect("a save has read it")).await?
@@ -50,6 +51,9 @@ pub fn decide(
             WriteMethod::Unmerge => unmerge::undo(&mut turn).await?,
         };
 
+        if let Some(store) = &mut proposal.store {
+            store.life = life;
+        }
         review::judge(proposal.reviews, &turn.guests).await?;
         Ok(turn.conclude(proposal.store))
     }

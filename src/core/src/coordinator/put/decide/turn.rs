@@ -7,6 +7,7 @@ use super::review::Review;
 use super::value_check::CheckedValue;
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
+use crate::causality::lives::LifeStep;
 use crate::causality::object::Object;
 use crate::coordinator::put::answers::FirstAnswer;
 use crate::coordinator::put::needs::WriteMethod;
@@ -122,6 +123,22 @@ impl WriteTurn {
 
     pub fn fresh(&self) -> impl Iterator<Item = &Write> {
         self.writes.iter().filter(|write| write.is_fresh())
+    }
+
+    /// None unless the key has a type, and its lives are told apart.
+    pub fn life_step(&self) -> Option<LifeStep> {
+        let bucket = &self.guests.bucket;
+        let is_unmarked = bucket.previous_release.marks_no_lives() && !self.object.has_life_marks();
+        if !bucket.is_typed() || is_unmarked {
+            None
+        } else if self.method == WriteMethod::Value && self.write().request().version.is_tombstone()
+        {
+            Some(LifeStep::End)
+        } else if self.object.live(self.wall_ms).next().is_some() {
+            Some(LifeStep::Continue)
+        } else {
+            Some(LifeStep::Begin)
+        }
     }
 
     /// Notes which writes were stored before, and refuses those that reuse another write's request id or token.

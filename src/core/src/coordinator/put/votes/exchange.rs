@@ -3,6 +3,7 @@
 //! Data, and its canonical bytes.
 
 use crate::causality::object::{ClockHash, Object};
+use crate::causality::trail::Receipt;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::coordinator::put::tokens::offer::TokenClaim;
 use crate::coordinator::token::{TokenId, WriteToken};
@@ -24,6 +25,8 @@ pub enum VoteAsk {
         known: Option<ClockHash>,
         /// Of the writes that wait for the answer.
         tokens: Vec<WriteToken>,
+        /// The hashes of the request ids that their applications chose.
+        ids: Vec<u64>,
     },
     Accept {
         proposal: Arc<ProposedWrite>,
@@ -49,12 +52,14 @@ pub enum VoteAnswer {
 pub struct Promise {
     /// Empty if the coordinator has the same.
     pub object: Object,
-    /// What it has accepted under an earlier ballot, without learning the outcome.
+    /// What it has accepted without learning the outcome: under an earlier ballot, or with one of the request ids.
     pub accepted: Option<(BallotNumber, Arc<ProposedWrite>)>,
     /// What it knows to have become of the tokens.
     pub claims: Vec<TokenClaim>,
     /// The tokens whose outcome it may have forgotten, or never been told.
     pub unsure: Vec<TokenId>,
+    /// Those that it keeps for the request ids.
+    pub receipts: Vec<Receipt>,
 }
 
 impl VoteRequest {
@@ -65,13 +70,22 @@ impl VoteRequest {
         }
     }
 
+    pub fn ids(&self) -> &[u64] {
+        match &self.ask {
+            VoteAsk::Prepare { ids, .. } => ids,
+            VoteAsk::Accept { .. } | VoteAsk::Spend(_) => &[],
+        }
+    }
+
     pub fn is_prepare(&self) -> bool {
         matches!(self.ask, VoteAsk::Prepare { .. })
     }
 
     pub fn size_bytes(&self) -> usize {
         match &self.ask {
-            VoteAsk::Prepare { tokens, .. } => size_of_val(&tokens[..]),
+            VoteAsk::Prepare { tokens, ids, .. } => {
+                size_of_val(&tokens[..]) + size_of_val(&ids[..])
+            }
             VoteAsk::Accept { proposal, .. } => proposal.size_bytes(),
             VoteAsk::Spend(_) => 0,
         }
@@ -81,10 +95,11 @@ impl VoteRequest {
         let mut writer = Writer::with_capacity(64 + self.size_bytes());
         self.ballot.encode(&mut writer);
         match &self.ask {
-            VoteAsk::Prepare { known, tokens } => {
+            VoteAsk::Prepare { known, tokens, ids } => {
                 writer.byte(b'p');
                 writer.optional(*known, |known, writer| writer.hash(known.0));
                 writer.list(tokens.iter(), |writer, it| writer.bytes(&it.encode()));
+                writer.list(ids.iter(), |writer, id| writer.fixed(*id));
             }
             VoteAsk::Accept { proposal, is_new } => {
                 writer.byte(if *is_new { b'n' } else { b'a' });
@@ -110,6 +125,7 @@ impl VoteRequest {
             b'p' => VoteAsk::Prepare {
                 known: reader.optional(Reader::hash)?.map(ClockHash),
                 tokens: reader.list(token)?,
+                ids: reader.list(Reader::fixed)?,
             },
             kind @ (b'n' | b'a') => VoteAsk::Accept {
                 proposal: Arc::new(ProposedWrite::decode(reader)?),
@@ -143,6 +159,7 @@ impl VoteAnswer {
                 });
                 writer.list(promise.claims.iter(), |writer, it| it.encode(writer));
                 writer.list(promise.unsure.iter(), |writer, it| it.encode(writer));
+                writer.list(promise.receipts.iter(), |writer, it| it.encode(writer));
             }
             Self::Agreed => writer.byte(b'a'),
             Self::Outbid(ballot) => {
@@ -170,6 +187,7 @@ impl VoteAnswer {
                 accepted: reader.optional(accepted)?,
                 claims: reader.list(TokenClaim::decode)?,
                 unsure: reader.list(TokenId::decode)?,
+                receipts: reader.list(Receipt::decode)?,
             }),
             b'a' => Self::Agreed,
             b'o' => Self::Outbid(BallotNumber::decode(reader)?),

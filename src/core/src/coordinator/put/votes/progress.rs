@@ -1,6 +1,7 @@
 //! What a guarded put knows of the vote on its key.
 
 use crate::causality::ordinals::VoteOrder;
+use crate::causality::trail::Receipt;
 use crate::names::Millis;
 use crate::replica::votes::proposal::BallotNumber;
 
@@ -12,6 +13,8 @@ pub struct VoteProgress {
     pub ballot: Option<BallotNumber>,
     /// The number of the key's latest guarded write in the copy that it has read.
     pub ordinal: u64,
+    /// What the voters keep for its request ids.
+    pub receipts: Vec<Receipt>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +32,7 @@ impl VoteProgress {
             wait: None,
             ballot: None,
             ordinal: 0,
+            receipts: Vec::new(),
         }
     }
 }

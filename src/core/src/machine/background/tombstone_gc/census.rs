@@ -103,6 +103,7 @@ pub fn releaser(cx: &ShardContext, candidate: &RemovalCandidate) -> Option<NodeI
     let overdue_ms =
         expired_by(cx.now.wall_ms).saturating_sub(2 * cx.view.settings().tombstone_horizon_ms);
     let is_overdue = matches!(candidate.removable, Removable::Expiring(at_ms) if at_ms <= overdue_ms)
+        && !candidate.key.is_receipt()
         && cx
             .view
             .properties(&candidate.key)

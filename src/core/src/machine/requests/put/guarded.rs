@@ -3,18 +3,16 @@
 //! Invariant: a guarded put is decided only under a mandate, and stored only once a majority has accepted it (invariant 21).
 
 use super::{Puts, reply};
-use crate::bucket::Ack;
-use crate::bucket::zones::QuorumScope;
 use crate::coordinator::put::step::{ClientWrite, PutStep};
 use crate::coordinator::put::tokens::offer::TokenClaim;
 use crate::coordinator::request::{GetError, PutError};
 use crate::machine::context::ShardContext;
-use crate::machine::message::Message;
 use crate::machine::requests::put_store::{obstacle, refusal_step, replicate};
 use crate::machine::requests::put_vote::{VoteBasis, stop_waiting, voted_key, wait};
 use crate::machine::requests::votes::Votes;
 use crate::machine::requests::votes::desk::VoteReport;
 use crate::machine::requests::votes::key_vote::undecided;
+use crate::machine::requests::votes::spreading::spread;
 use crate::names::{Key, RequestId};
 use crate::replica::record::Record;
 use crate::replica::storage::StorageError;
@@ -46,7 +44,9 @@ impl Puts {
                 self.receipts
                     .remember(&proposal.requests, proposal.written.dot);
                 if !put.is_some_and(|id| self.on_chosen(cx, id, &proposal)) {
-                    spread(cx, &key, &proposal);
+                    let written = &proposal.written;
+                    let me = [cx.view.me().clone()];
+                    spread(cx, &key, &written.object, &written.replaced, &me);
                 }
             }
             VoteReport::Released(key) => self.release_line(cx, &key),
@@ -77,8 +77,10 @@ impl Puts {
         };
         let tokens = put.writes().filter_map(|it| it.request.terms.token);
         let tokens = tokens.map(|used| used.token).collect();
+        let ids = put.writes().filter_map(|it| it.request.chosen_tag());
+        let ids = ids.map(|tag| tag.id).collect();
         self.votes
-            .step(cx, &voted, |vote, _, _| vote.enrol(id, tokens));
+            .step(cx, &voted, |vote, _, _| vote.enrol(id, tokens, ids));
     }
 
     /// Makes the put's object, and puts it to the vote.
@@ -118,11 +120,13 @@ impl Puts {
         for claim in &mut claims {
             claim.dot = Some(written.dot);
         }
+        let has_chosen_ids = put.writes().any(|it| it.request.chosen_tag().is_some());
         let proposal = Arc::new(ProposedWrite {
             order: voted.order,
             written,
             requests,
             claims: TokenClaim::encode_all(&claims),
+            keeps_ids_ms: has_chosen_ids.then(|| put.driver.bucket().request_ids_kept_ms()),
         });
         wait(cx, put, &self.votes, true);
         self.offers.hold_line(&voted.key);
@@ -212,32 +216,4 @@ impl Puts {
 
 fn unanswered() -> PutError {
     GetError::NoAnswer.into()
-}
-
-/// Sends a chosen write that has no put to the other replicas. Those that miss it are repaired.
-fn spread(cx: &mut ShardContext, key: &Key, proposal: &ProposedWrite) {
-    let partition = cx.view.partition_of(key);
-    let Some(bucket) = cx.view.properties(key) else {
-        return;
-    };
-    let list = Arc::clone(&cx.view.scope(partition, bucket, QuorumScope::Global).list);
-    let request_id = cx.in_flight.next_id();
-    for to in list.primaries.iter().chain(&list.pending) {
-        if to != cx.view.me() && cx.peers.state(to).can_receive() {
-            let message = Message::Write {
-                request_id,
-                key: key.clone(),
-                object: proposal.written.object.clone(),
-                replaced: proposal.written.replaced.clone(),
-                ack: Ack::Buffered,
-                hint_for: None,
-                placement_version: cx.view.placement().precedence_in([partition]),
-                is_new: false,
-                passes_on: false,
-                is_from_hint: false,
-                offer: None,
-            };
-            cx.outbox.send(to.clone(), message);
-        }
-    }
 }

@@ -6,7 +6,9 @@
 
 use super::canvass::{Canvass, CanvassEnd};
 use super::desk::{VoteDesk, VoteReport, VotedKey};
+use super::spreading::spread;
 use crate::causality::object::Object;
+use crate::causality::trail::Receipt;
 use crate::coordinator::put::votes::electorate::Electorate;
 use crate::coordinator::put::votes::exchange::{VoteAsk, VoteRequest};
 use crate::coordinator::put::votes::tally::Vote;
@@ -49,6 +51,8 @@ pub struct KeyVote {
 #[derive(Debug)]
 struct Member {
     tokens: Vec<WriteToken>,
+    /// The hashes of its chosen request ids, and the receipts that have been found for them.
+    ids: BTreeMap<u64, Option<Receipt>>,
     cover: Cover,
 }
 
@@ -113,9 +117,13 @@ impl KeyVote {
     }
 
     /// Has the next poll cover a put. A batch enrols again when it has grown.
-    pub fn enrol(&mut self, put: RequestId, tokens: Vec<WriteToken>) {
-        let cover = Cover::None;
-        self.members.insert(put, Member { tokens, cover });
+    pub fn enrol(&mut self, put: RequestId, tokens: Vec<WriteToken>, ids: Vec<u64>) {
+        let member = Member {
+            tokens,
+            ids: ids.into_iter().map(|id| (id, None)).collect(),
+            cover: Cover::None,
+        };
+        self.members.insert(put, member);
         self.wants_poll = true;
     }
 
@@ -135,6 +143,12 @@ impl KeyVote {
             Cover::Granted(unsure) => Some((mandate, unsure)),
             Cover::None | Cover::Asked => None,
         }
+    }
+
+    /// The earlier writes with a put's request ids. While it has a grant, that is all of them.
+    pub fn receipts(&self, put: RequestId) -> Vec<Receipt> {
+        let ids = self.members.get(&put).into_iter().flat_map(|it| &it.ids);
+        ids.filter_map(|(_, receipt)| *receipt).collect()
     }
 
     /// Reports the put as ready once it has a grant.
@@ -236,6 +250,7 @@ impl KeyVote {
             }
         };
         let mut tokens = Vec::new();
+        let mut ids = Vec::new();
         for member in self
             .members
             .values_mut()
@@ -243,12 +258,13 @@ impl KeyVote {
         {
             member.cover = Cover::Asked;
             tokens.extend(&member.tokens);
+            ids.extend(member.ids.keys());
         }
         let key = self.voted.key.clone();
         // A put keeps its key in memory.
         let local = (!self.members.is_empty()).then(|| local_copy(cx, &self.voted).ok());
         let known = local.flatten().map(|object| object.clock_hash());
-        let ask = VoteAsk::Prepare { known, tokens };
+        let ask = VoteAsk::Prepare { known, tokens, ids };
         let poll = Canvass::new(cx, key, VoteRequest { ballot, ask }, electorate, Vec::new());
         desk.open(poll.id, &self.voted);
         self.waits_since.get_or_insert(cx.now.monotonic);
@@ -271,6 +287,12 @@ impl KeyVote {
                 cx.backings.learn(claim.clone());
             }
             accepted.extend(promise.accepted.clone());
+            self.note_receipts(promise.receipts.iter().copied());
+        }
+        for (_, proposal) in &accepted {
+            if proposal.fate_in(&local_copy(cx, &self.voted)?) == ProposalFate::Stored {
+                self.note_receipts(proposal.kept_receipts());
+            }
         }
         let unsure = poll.unsure_tokens();
         for member in self
@@ -294,6 +316,16 @@ impl KeyVote {
             quick: poll.tally.agreed().to_vec(),
         });
         self.recover(cx, desk, accepted)
+    }
+
+    fn note_receipts(&mut self, receipts: impl Iterator<Item = Receipt>) {
+        for receipt in receipts {
+            for member in self.members.values_mut() {
+                if let Some(found) = member.ids.get_mut(&receipt.tag.id) {
+                    *found = Some(receipt);
+                }
+            }
+        }
     }
 
     /// Proposes the undecided write with the highest ballot again, because it may have been chosen.
@@ -378,7 +410,12 @@ impl KeyVote {
                 self.end_own(cx, desk, false);
             }
             self.on_setback(cx, desk, &motion, end);
-        } else if let Err(error) = self.on_chosen(cx, desk, proposal) {
+            return true;
+        }
+        for (key, record) in proposal.receipt_records(&self.voted.key) {
+            spread(cx, &key, &record, &[], motion.tally.agreed());
+        }
+        if let Err(error) = self.on_chosen(cx, desk, proposal) {
             self.give_up(cx, desk, |put| VoteReport::Unfit(put, error.to_string()));
         }
         true
@@ -391,6 +428,7 @@ impl KeyVote {
         proposal: &Arc<ProposedWrite>,
     ) -> Result<(), WriteError> {
         (self.tries, self.failures, self.waits_since) = (0, 0, None);
+        self.note_receipts(proposal.kept_receipts());
         let written = &proposal.written;
         let is_own = |own: &OwnProposal| own.proposal.written.dot == written.dot;
         if !self.own.as_ref().is_some_and(is_own) {
@@ -440,7 +478,9 @@ impl KeyVote {
                     proposal: Arc::clone(&own.proposal),
                 });
                 let put = own.put;
+                let proposal = Arc::clone(&own.proposal);
                 self.own = None;
+                self.note_receipts(proposal.kept_receipts());
                 put.into_iter().for_each(|put| self.leave(put));
             }
         }

@@ -7,6 +7,7 @@
 mod canvass;
 pub mod desk;
 pub mod key_vote;
+pub mod spreading;
 
 use crate::causality::object::Object;
 use crate::coordinator::put::step::ClientWrite;

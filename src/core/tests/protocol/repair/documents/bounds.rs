@@ -178,17 +178,21 @@ fn stamps_too_large_to_store_need_a_removal_that_shrinks_them() {
 }
 
 #[test]
-fn latest_receipts_outlive_a_restart() {
-    let (mut desk, first) = list();
-    let saves = Vec::from_iter((0..=DOCUMENT_RECEIPTS_MAX).map(|number| {
-        let mut save = desk.request(&first, json!({ "note": number }));
-        save.terms.request_id = number.to_string().into();
-        desk.send(save.clone()).unwrap();
-        save
-    }));
-    desk.restart();
-    assert!(desk.send(saves[1].clone()).unwrap().is_replayed);
-    assert!(!desk.send(saves[0].clone()).unwrap().is_replayed);
+fn chosen_ids_and_the_latest_automatic_ones_outlive_a_restart() {
+    for is_automatic in [false, true] {
+        let (mut desk, first) = list();
+        let saves = Vec::from_iter((0..=DOCUMENT_RECEIPTS_MAX).map(|number| {
+            let mut save = desk.request(&first, json!({ "note": number }));
+            save.terms.request_id = number.to_string().into();
+            save.terms.is_id_automatic = is_automatic;
+            desk.send(save.clone()).unwrap();
+            save
+        }));
+        desk.restart();
+        assert!(desk.send(saves[1].clone()).unwrap().is_replayed);
+        let oldest = desk.send(saves[0].clone()).unwrap();
+        assert_eq!(oldest.is_replayed, !is_automatic);
+    }
 }
 
 #[test]

@@ -96,6 +96,10 @@ impl<'t> Put<'t> {
             judge(self.review(self.request.version.clone()), self.guests).await?;
         }
         if self.own.is_tombstone() {
+            // A guarded write must not fall to one that has not seen it, so that delete is refused as a conflict.
+            if self.bucket.is_typed() && !self.bucket.guards_outcomes() {
+                self.object.cover_lives_seen(&mut self.context);
+            }
             return self.propose_unmerged().await;
         }
         if self.bucket.is_typed() {

@@ -1,0 +1,242 @@
+//! Lets the delete of a typed key beat the operations that were concurrent with it (`docs/design.md#deletes-of-typed-keys`).
+//!
+//! Each operation stores the whole state again, so a tombstone's context cannot cover it. Instead, each version has a mark that names the
+//! write which created its key, and numbers the key's lives since then. A delete raises that number, and later versions take it over.
+//!
+//! Invariant: which states have ended follows from the stored versions alone. The names of the marks are stored, and must not change.
+
+use super::context::Context;
+use super::dot::{Actor, Dot};
+use super::marks::RESERVED;
+use super::object::Object;
+use super::version::Version;
+use crate::codec::Writer;
+use crate::limits::writes::{LIFE_MARKS_MAX, MARKS_MAX, WRITER_MARKS_MIN};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The four highest bits of a mark's epoch are its kind, and the others a hash.
+const KIND_SHIFT: u32 = 60;
+/// The hash is that of the dot which created the key, and the counter is the number of the life.
+const LIFE: u64 = 2;
+/// The first write of the present life: the hash of its actor, and its counter.
+const FIRST_WRITE: u64 = 3;
+/// Stands in for the mark of a value that was stored without one.
+const UNMARKED: Dot = Dot {
+    actor: Actor {
+        incarnation: RESERVED,
+        epoch: LIFE << KIND_SHIFT,
+    },
+    counter: 1,
+};
+
+/// What a write does to the life of a typed key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LifeStep {
+    /// The key has no live value.
+    Begin,
+    Continue,
+    End,
+}
+
+impl Object {
+    /// Whether one of its values belongs to a life that a delete has ended.
+    pub fn has_ended(&self, value: &Version) -> bool {
+        let others = || self.versions().flat_map(|(_, other)| other.marks());
+        lives(value).any(|own| {
+            others().any(|other| other.actor == own.actor && other.counter > own.counter)
+        })
+    }
+
+    pub fn has_life_marks(&self) -> bool {
+        let mut versions = self.versions();
+        versions.any(|(_, version)| of_kind(version, LIFE).next().is_some())
+    }
+
+    /// Widens the context of a delete to the later states of the lives that it has seen.
+    pub fn cover_lives_seen(&self, context: &mut Context) {
+        let seen = Vec::from_iter(
+            context
+                .clock()
+                .map(|(actor, counter)| first_write(Dot { actor, counter })),
+        );
+        for (dot, version) in self.versions() {
+            let is_seen = of_kind(version, FIRST_WRITE).any(|first| {
+                seen.iter()
+                    .any(|seen| seen.actor == first.actor && seen.counter >= first.counter)
+            });
+            if is_seen {
+                context.cover(dot);
+            }
+        }
+    }
+
+    /// The marks for the version that will be stored under `dot` with this context, the most important first.
+    pub fn next_lives(
+        &self,
+        step: LifeStep,
+        dot: Dot,
+        context: &Context,
+        wall_ms: u64,
+    ) -> Vec<Dot> {
+        let is_current = |version: &Version| !version.is_tombstone() && !self.has_ended(version);
+        let mut versions = Vec::from_iter(self.versions());
+        versions.sort_by_cached_key(|(_, version)| !is_current(version));
+        let mut marks = Vec::<Dot>::new();
+        for (own, version) in &versions {
+            let ends = step == LifeStep::End
+                && is_current(version)
+                && version.is_live(wall_ms)
+                && context.covers(*own);
+            for mut life in lives(version).filter(|it| step != LifeStep::Begin || *it != UNMARKED) {
+                life.counter = life.counter.saturating_add(ends.into());
+                match marks.iter_mut().find(|known| known.actor == life.actor) {
+                    Some(known) => *known = life.max(*known),
+                    None => marks.push(life),
+                }
+            }
+        }
+        if marks.is_empty() && step != LifeStep::End {
+            let actor = name(LIFE, |writer| dot.encode(writer));
+            marks.push(Dot { actor, counter: 1 });
+        }
+        let continued = versions.first().filter(|_| step == LifeStep::Continue);
+        let first = continued.map(|(own, version)| {
+            let known = of_kind(version, FIRST_WRITE).next();
+            known.unwrap_or_else(|| first_write(*own))
+        });
+        if step != LifeStep::End {
+            marks.insert(1, first.unwrap_or_else(|| first_write(dot)));
+        }
+        marks.truncate(LIFE_MARKS_MAX);
+        marks
+    }
+}
+
+impl Version {
+    /// Takes as many of the marks from [`Object::next_lives`] as leave room for a few writers and so many ordinals, and at least one.
+    pub fn note_lives(&mut self, lives: &[Dot], ordinals: usize) {
+        if lives.is_empty() {
+            return;
+        }
+        let marks = &mut Arc::make_mut(self.trail.get_or_insert_default()).marks;
+        marks.retain(|mark| !is_of_kind(mark, LIFE) && !is_of_kind(mark, FIRST_WRITE));
+        let reserved = marks
+            .iter()
+            .filter(|mark| mark.actor.incarnation == RESERVED);
+        let needed = marks.len().min(reserved.count() + WRITER_MARKS_MIN);
+        let room = MARKS_MAX.saturating_sub(needed + ordinals).max(1);
+        marks.splice(..0, lives.iter().copied().take(room));
+        marks.truncate(MARKS_MAX);
+    }
+}
+
+fn lives(version: &Version) -> impl Iterator<Item = Dot> {
+    let is_unmarked = !version.is_tombstone() && of_kind(version, LIFE).next().is_none();
+    of_kind(version, LIFE).chain(is_unmarked.then_some(UNMARKED))
+}
+
+fn of_kind(version: &Version, kind: u64) -> impl Iterator<Item = Dot> {
+    let marks = version.marks().iter().copied();
+    marks.filter(move |mark| is_of_kind(mark, kind))
+}
+
+fn is_of_kind(mark: &Dot, kind: u64) -> bool {
+    mark.actor.incarnation == RESERVED && mark.actor.epoch >> KIND_SHIFT == kind
+}
+
+fn first_write(dot: Dot) -> Dot {
+    Dot {
+        actor: name(FIRST_WRITE, |writer| dot.actor.encode(writer)),
+        ..dot
+    }
+}
+
+fn name(kind: u64, write: impl FnOnce(&mut Writer)) -> Actor {
+    let mut writer = Writer::default();
+    write(&mut writer);
+    Actor {
+        incarnation: RESERVED,
+        epoch: kind << KIND_SHIFT | xxh3_64(writer.as_slice()) >> (u64::BITS - KIND_SHIFT),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::dot::{ActorSource, Incarnation};
+    use LifeStep::{Begin, Continue, End};
+
+    /// The object after these writes of one node, each of which replaces all that the node has.
+    fn after(object: &Object, node: u64, steps: &[LifeStep]) -> Object {
+        let actor = ActorSource::new(Incarnation(node)).fresh();
+        let mut object = object.clone();
+        for step in steps {
+            let counter = object.count_of(actor) + 1;
+            let context = object.context();
+            let mut version = match step {
+                End => Version::tombstone(0),
+                _ => Version::value(node.to_string(), 0),
+            };
+            version.note_lives(
+                &object.next_lives(*step, Dot { actor, counter }, &context, 0),
+                0,
+            );
+            object.discard(&context);
+            object.event(actor, version);
+        }
+        object
+    }
+
+    /// The nodes whose states are left when both objects meet.
+    fn left(mut one: Object, other: Object) -> Vec<String> {
+        one.sync(other);
+        let values = one.values().filter(|value| !one.has_ended(value));
+        let values = values.filter_map(Version::bytes);
+        Vec::from_iter(values.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
+    }
+
+    #[test]
+    fn delete_beats_a_concurrent_operation_however_many_lives_follow() {
+        let marked = after(&Object::default(), 9, &[Begin]);
+        let mut unmarked = Object::default();
+        unmarked.event(
+            ActorSource::new(Incarnation(9)).fresh(),
+            Version::value("9", 0),
+        );
+        for start in [marked, unmarked] {
+            let touched = after(&start, 2, &[Continue]);
+            let meet = |steps: &[LifeStep]| left(after(&start, 1, steps), touched.clone());
+            assert_eq!(meet(&[Continue]), ["1", "2"]);
+            assert!(meet(&[End]).is_empty());
+            assert_eq!(meet(&[End, Begin]), ["1"]);
+            assert_eq!(meet(&[End, Begin, End, End, Begin, Continue]), ["1"]);
+        }
+    }
+
+    #[test]
+    fn key_that_a_node_has_created_from_nothing_holds_beside_a_tombstone() {
+        let nothing = Object::default();
+        let deleted = after(&nothing, 1, &[Begin, End]);
+        assert_eq!(left(deleted, after(&nothing, 2, &[Begin])), ["2"]);
+    }
+
+    #[test]
+    fn context_covers_later_states_of_its_own_life_only() {
+        let read = after(&Object::default(), 1, &[Begin]);
+        for (steps, is_covered) in [(&[Continue, Continue], true), (&[End, Begin], false)] {
+            let object = after(&read, 2, steps);
+            let mut context = read.context();
+            object.cover_lives_seen(&mut context);
+            assert_eq!(context == object.context(), is_covered);
+        }
+    }
+
+    #[test]
+    fn stored_marks_keep_their_names() {
+        let object = after(&Object::default(), 1, &[Begin]);
+        let marks = object.values().flat_map(Version::marks);
+        let marks = Vec::from_iter(marks.map(|mark| (mark.actor.epoch, mark.counter)));
+        assert_eq!(marks, [(2355908356757086166, 1), (3631730640561121859, 1)]);
+    }
+}
