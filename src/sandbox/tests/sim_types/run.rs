@@ -494,6 +494,12 @@ impl Run {
     fn is_settled(&mut self) -> bool {
         let (all, _) = self.stored();
         let primaries = self.primaries();
+        let nodes = self.service.cluster.nodes.iter();
+        let mut machines = nodes.filter_map(|node| node.machine.as_ref());
+        // A half-finished guarded write may yet take effect.
+        if machines.any(|machine| machine.activity().proposals_open > 0) {
+            return false;
+        }
         let nodes = self.service.cluster.nodes.iter_mut();
         nodes
             .filter(|node| primaries.contains(&node.id))
