@@ -121,7 +121,9 @@ impl Properties {
     }
 
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
-        let (n, r, w) = (reader.byte()?, reader.byte()?, reader.byte()?);
+        let n = reader.byte()?;
+        let r = reader.byte()?;
+        let w = reader.byte()?;
         let tag = reader.byte()?;
         let ack = match tag & TAG_DURABLE {
             0 => Ack::Buffered,
