@@ -98,6 +98,9 @@ def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
     if path.endswith("validator_level"):
         # Each of the five levels of 0.5.0 has become one of two.
         expected = {"bytes": "views", "writes": "stored", "outcomes": "stored"}.get(expected, expected)
+    if path.endswith("write_tokens"):
+        # Tokens have become the default, and no earlier release has recorded that they were off.
+        expected = True
     if path.endswith("plugin list"):
         # The releases list plugins in different orders.
         expected, found = (sorted(plugins, key=lambda plugin: plugin["digest"]) for plugins in (expected, found))

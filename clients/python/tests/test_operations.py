@@ -75,6 +75,8 @@ def test_a_delete_reports_its_survivors(db: rejoin.Client) -> None:
     counts = db.counter(create(db, type="counter"))
     seen = counts.apply_detailed("k", {"increment": 100}).context
     counts.increment("k")
+    assert counts.bucket.delete("k", context=seen).survivors == 0
+    counts.increment("k")
     late = counts.bucket.delete("k", context=seen)
     assert late.survivors == 1 and late.warnings
     assert counts.bucket.delete("k").survivors == 0

@@ -195,13 +195,15 @@ for (const [transport, client] of Object.entries(clients)) {
       });
     }
 
-    test("a session supplies the context of a condition, and its late delete has a survivor", async () => {
+    test("a session supplies the context of a condition, and its late delete leaves only a key that was created again", async () => {
       const counts = client.counter(await newBucket({ type: "counter" }));
       const mine = client.session().bucket(counts.bucket.name, rejoin.text);
       await mine.apply("k", ONE);
       assert.equal((await mine.apply("k", ONE, { applyIf: "unchanged" })).view, "2");
       await counts.increment("k");
       await assert.rejects(mine.apply("k", ONE, { applyIf: "unchanged" }), FAILED);
+      assert.equal((await mine.delete("k")).survivors, 0);
+      await counts.increment("k");
       const { survivors, warnings } = await mine.delete("k");
       assert.deepEqual([survivors, warnings.length], [1, 1]);
       assert.equal((await counts.bucket.delete("k")).survivors, 0);

@@ -3,6 +3,7 @@
 //! ```text
 //! clients/conformance/cluster.py cargo run --release -p rejoin-client --example document_cost
 //! ```
+#![expect(clippy::print_stdout, reason = "it prints its results")]
 
 use anyhow::{Context as _, Result};
 use rejoin_client::Client;
