@@ -37,7 +37,9 @@ pub fn find(
     layout: &Layout,
     show: impl Fn(&Value) -> Option<Value>,
 ) -> Option<String> {
-    if to.len() > from.map_or(0, str::len) + TRIAL_BYTES_MAX {
+    if to.len() > from.map_or(0, str::len) + TRIAL_BYTES_MAX
+        || from.is_some_and(|from| !may_add_fields(from.as_bytes(), to.as_bytes()))
+    {
         return None;
     }
     let mut candidates = Candidates::default();
@@ -66,6 +68,14 @@ pub fn find(
         }
     }
     (!paths.is_empty()).then(|| format!("[{}]", Vec::from_iter(paths).join(",")))
+}
+
+/// Most saves change one number or text, which shows without taking the documents apart.
+fn may_add_fields(from: &[u8], to: &[u8]) -> bool {
+    let is_equal = |(one, other): &(&u8, &u8)| one == other;
+    let start = from.iter().zip(to).take_while(is_equal).count();
+    let ends = from[start..].iter().rev().zip(to[start..].iter().rev());
+    to[start..to.len() - ends.take_while(is_equal).count()].contains(&b':')
 }
 
 /// Takes the outline as it is saved, as the type reads it, and as the type reads it without the field.

@@ -281,19 +281,10 @@ async fn each_operation_of_a_burst_has_its_own_answer() {
             (&first.body, "true")
         );
         if first.json() != 60 {
-            let delete = hits
-                .send(
-                    "DELETE",
-                    "",
-                    &[("rejoin-context", first.header("rejoin-context"))],
-                    "",
-                )
-                .await;
-            assert_eq!(
-                delete.json()["survivors"],
-                1,
-                "its context covers a later operation"
-            );
+            // Its context does not cover a later operation.
+            hits.send("DELETE", "", &[("if-match", first.header("etag"))], "")
+                .await
+                .is_problem(412, "CONDITION_FAILED");
         }
     }
     hits.send("DELETE", "", &[], "").await;

@@ -209,8 +209,7 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
 
     async fn on_saved(&mut self, save: PreparedSave, applied: AppliedView) -> Result<(), Error> {
         // Without other writers' changes, the value need not be read again.
-        let is_own = |view: &Bytes| *view == save.to && save.to == save.edited;
-        if applied.view.as_ref().is_some_and(is_own) {
+        if applied.view.as_ref() == Some(&save.to) {
             self.go_on_from(save, applied.context);
             return Ok(());
         }

@@ -53,7 +53,15 @@ impl Patch {
         // The type may have filled in an object that is not stored.
         let is_filled = stored == "null" && seen.starts_with('{') && self.may_guess("");
         let object = if is_filled { "{}" } else { stored };
-        if let [Some(stored), Some(seen), Some(edited)] = [object, seen, edited].map(fields) {
+        let seen_fields = fields(seen);
+        let stored_fields = if object == seen {
+            seen_fields.clone()
+        } else {
+            fields(object)
+        };
+        if let [Some(stored), Some(seen), Some(edited)] =
+            [stored_fields, seen_fields, fields(edited)]
+        {
             self.apply_to_fields(stored, &seen, edited, layout)
         } else if let [Some(stored), Some(seen), Some(edited)] = [stored, seen, edited].map(items) {
             self.apply_to_items(&stored, &seen, &edited, layout)
