@@ -86,6 +86,9 @@ struct Run {
 fn run(seed: u64, defect: Defect) -> Result<usize, String> {
     let mut run = Run::new(seed, defect);
     run.work()?;
+    if let Some(checker) = porcupine().filter(|_| !run.is_counter) {
+        run.calls.judge(&checker)?;
+    }
     let change = run.change;
     let describe = |violation| format!("{violation} ({change:?})");
     let object = run.check_end().map_err(describe)?;
@@ -98,6 +101,11 @@ fn run(seed: u64, defect: Defect) -> Result<usize, String> {
         run.check_end().map_err(describe)?;
     }
     Ok(run.acknowledged.len())
+}
+
+/// `.ci/run linearizable` builds this checker, which then judges the conditional writes too.
+fn porcupine() -> Option<String> {
+    std::env::var("REJOIN_CHECKER").ok()
 }
 
 impl Run {
@@ -520,6 +528,13 @@ fn voter_that_ignores_its_promise_is_caught() {
 #[test]
 fn voter_that_hides_its_copy_is_caught() {
     assert_caught("both won", |seed| run(2 * seed + 1, Defect::HidesCopies));
+    if let Some(checker) = porcupine() {
+        assert_caught("not linearizable", |seed| {
+            let mut run = Run::new(2 * seed + 1, Defect::HidesCopies);
+            drop(run.work()); // Porcupine has to find the violation by itself.
+            run.calls.judge(&checker)
+        });
+    }
 }
 
 #[test]
@@ -537,19 +552,4 @@ fn request_id_without_a_vote_is_caught() {
 #[test]
 fn voter_that_hides_a_kept_receipt_is_caught() {
     assert_caught("counts twice", |seed| run(2 * seed, Defect::HidesReceipts));
-}
-
-/// `.ci/run linearizable` builds the checker, and names it in `REJOIN_CHECKER`.
-#[test]
-#[ignore = "needs Porcupine"]
-fn porcupine_finds_conditional_writes_linearizable_unless_a_voter_is_broken() {
-    let checker =
-        std::env::var("REJOIN_CHECKER").expect("the path of tests/linearizable's program");
-    let judge = |seed: u64, defect| {
-        let mut run = Run::new(seed | 1, defect);
-        drop(run.work()); // Porcupine has to find a violation by itself.
-        run.calls.judge(&checker)
-    };
-    survey("porcupine_finds", SEEDS, |seed| judge(seed, Defect::None));
-    assert_caught("not linearizable", |seed| judge(seed, Defect::HidesCopies));
 }
