@@ -44,17 +44,24 @@ CALLERS = (
     ("reader", "REJOIN_READER_TOKEN", 'grants = [{ bucket = "app-*", may = ["read"] }]'),
     ("writer", "REJOIN_WRITER_TOKEN", 'grants = [{ bucket = "app-*", may = ["write"] }]'),
 )
+# Runs side by side must not draw the same port before either listens on it. So each holds the UDP twins of its latest ports.
+CLAIMS_MAX = 64
+_claims: list[int] = []
 
 
 def free_ports(count: int) -> list[int]:
     """Distinct loopback ports on which nothing listens now."""
     ports: list[int] = []
     for port in random.sample(PORTS, len(PORTS)):
-        with socket.socket() as probe:
+        with socket.socket() as probe, socket.socket(type=socket.SOCK_DGRAM) as claim:
             try:
+                claim.bind(("127.0.0.1", port))
                 probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
+            _claims.append(claim.detach())
+        if len(_claims) > CLAIMS_MAX:
+            socket.close(_claims.pop(0))
         ports.append(port)
         if len(ports) == count:
             return ports
