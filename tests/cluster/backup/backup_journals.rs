@@ -148,6 +148,28 @@ fn damage(file: &Path, is_chosen: fn(&Block) -> bool) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn an_increment_has_the_new_request_ids_of_a_bucket_with_a_feed() {
+    let mut series = Series::new(1, 0, "--n 1").await;
+    let node = series.harness.node(0).await;
+    for round in 1..=3 {
+        // The last key is stored behind the records of request ids.
+        for key in [&b"a"[..], b"b", b"c", b"\xff\xff"] {
+            let request = proto::PutRequest {
+                key: key.into(),
+                request_id: format!("round-{round}").into(),
+                ..putting("notes", "", "value")
+            };
+            node.try_put(request).await.expect("the put");
+        }
+        let made = series.check(&[]).await;
+        assert!(round == 1 || scanned(&made) == 0, "{made}");
+        let keys = contents(&series.files).into_keys();
+        assert_eq!(keys.filter(Key::is_receipt).count(), 4 * round);
+    }
+    series.harness.end().await;
+}
+
+#[tokio::test]
 async fn an_increment_scans_neither_a_bucket_with_a_feed_nor_the_records_of_its_base() {
     let mut series = Series::new(1, 0, "--n 1").await;
     // They are stored before and after `notes`.

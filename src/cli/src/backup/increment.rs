@@ -12,7 +12,7 @@ use super::journals::ChangedKeys;
 use super::key_index::{BucketCursor, IndexedKey};
 use anyhow::Context as _;
 use rejoin_core::limits::operations::BACKUP_SELECTORS_MAX;
-use rejoin_core::names::{Digest, Key};
+use rejoin_core::names::Digest;
 use rejoin_core::replica::backup_record::{BackupRecord, BackupSelector};
 use rejoin_core::replica::layout::order;
 use std::collections::VecDeque;
@@ -117,14 +117,23 @@ impl Increment {
                 let is_doubtful = old
                     .summary
                     .is_some_and(|it| it.may_change_unjournaled(changes.merges_kept_since_ms));
-                if changes.keys.remove(old.key.bytes()) || is_doubtful {
+                if old.key.is_receipt() {
+                    // All of them have just been read, and it was not among them.
+                    self.remove(old, output)?;
+                } else if changes.keys.remove(old.key.bytes()) || is_doubtful {
                     keys.push(BackupSelector::Key(old.key.clone()));
                     self.selected.push_back(old);
                 } else {
                     self.keep(old, output)?;
                 }
             } else if let Some(key) = changes.keys.pop_first() {
-                keys.push(BackupSelector::Key(Key::new(changes.bucket.clone(), key)?));
+                let selector = BackupSelector::at(changes.bucket.clone(), key)?;
+                // The base's receipts stay unread until their records come, so that they need no memory.
+                let is_range = matches!(selector, BackupSelector::Receipts(_));
+                keys.push(selector);
+                if is_range {
+                    break;
+                }
             } else {
                 break;
             }
@@ -240,7 +249,7 @@ mod tests {
     use rejoin_core::causality::version::Version;
     use rejoin_core::metadata::catalog::Catalog;
     use rejoin_core::metadata::row::{Fact, Subject};
-    use rejoin_core::names::{BucketName, NodeId};
+    use rejoin_core::names::{BucketName, Key, NodeId};
 
     /// In the order of a backup, which is not that of the keys alone.
     const KEYS: [(u64, &str); 3] = [(0, "b"), (0, "c"), (1, "a")];

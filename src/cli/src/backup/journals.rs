@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::row::Subject;
-use rejoin_core::names::BucketName;
+use rejoin_core::names::{BucketName, RECEIPT_PREFIX};
 use rejoin_core::replica::change_journal::entry::{JournalMark, JournalPosition};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +31,7 @@ pub struct JournalSurvey {
 /// What has to be read again of one bucket in one partition.
 pub struct ChangedKeys {
     pub bucket: BucketName,
+    /// Their prefix stands for all records of request ids.
     pub keys: BTreeSet<Bytes>,
     /// Earlier merge log entries have expired.
     pub merges_kept_since_ms: u64,
@@ -94,7 +95,7 @@ impl JournalSurvey {
             .base
             .get(&partition)
             .filter(|it| it.len() == ends.len())?;
-        let mut keys = BTreeSet::new();
+        let mut keys = BTreeSet::from([Bytes::from_static(RECEIPT_PREFIX)]);
         let mut bytes = 0;
         for ((source, end), mut position) in ends.iter().zip(positions.iter().copied()) {
             while position != JournalPosition::at(mark_of(end)) {

@@ -19,7 +19,7 @@ use crate::limits::operations::SAVED_BYTES_MAX;
 use crate::limits::{
     BUCKET_STORED_BYTES_MAX, KEY_BYTES_MAX, RETAINED_MERGES_MAX, SLICE_BYTES, SLICE_ITEMS_MAX,
 };
-use crate::names::{BucketName, Key, NodeId};
+use crate::names::{BucketName, Key, NameError, NodeId, RECEIPT_PREFIX};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -50,14 +50,26 @@ pub struct BackupPage {
 pub enum BackupSelector {
     Bucket(BucketName),
     Key(Key),
+    /// The records of the bucket's request ids, which no journal names.
+    Receipts(BucketName),
 }
 
 impl BackupSelector {
-    /// Its place in `layout::order`: that of its key, or before all keys of its bucket.
+    /// The inverse of [`Self::order`].
+    pub fn at(bucket: BucketName, key: Bytes) -> Result<Self, NameError> {
+        match &key[..] {
+            [] => Ok(Self::Bucket(bucket)),
+            RECEIPT_PREFIX => Ok(Self::Receipts(bucket)),
+            _ => Key::new(bucket, key).map(Self::Key),
+        }
+    }
+
+    /// Its place in `layout::order`: that of its key, or before all the keys that it contains.
     pub fn order(&self) -> (usize, &str, &[u8]) {
         match self {
             Self::Bucket(bucket) => (bucket.as_str().len(), bucket.as_str(), &[]),
             Self::Key(key) => super::layout::order(key),
+            Self::Receipts(bucket) => (bucket.as_str().len(), bucket.as_str(), RECEIPT_PREFIX),
         }
     }
 
@@ -65,6 +77,7 @@ impl BackupSelector {
         match self {
             Self::Bucket(bucket) => key.bucket() == bucket,
             Self::Key(selected) => key == selected,
+            Self::Receipts(bucket) => key.bucket() == bucket && key.is_receipt(),
         }
     }
 
@@ -74,6 +87,11 @@ impl BackupSelector {
                 keys_range(&ReplicaRole::Home.head(partition, bucket), b"", b"")
             }
             Self::Key(key) => object_key(partition, key)..behind_key(partition, key),
+            Self::Receipts(bucket) => keys_range(
+                &ReplicaRole::Home.head(partition, bucket),
+                RECEIPT_PREFIX,
+                b"",
+            ),
         }
     }
 }
@@ -165,9 +183,11 @@ pub fn selected_page(
         }
         let part = match selector {
             BackupSelector::Key(key) => key_page(storage, partition, key)?,
-            BackupSelector::Bucket(_) => page(storage, start.max(from)..end.clone(), |place| {
-                Some((partition, object_at(place)?))
-            })?,
+            BackupSelector::Bucket(_) | BackupSelector::Receipts(_) => {
+                page(storage, start.max(from)..end.clone(), |place| {
+                    Some((partition, object_at(place)?))
+                })?
+            }
         };
         for record in part.items {
             bytes += record.object.size_bytes();

@@ -244,13 +244,8 @@ fn selectors(only: &[proto::BackupKey]) -> Result<Vec<BackupSelector>, Status> {
     }
     let mut selectors = Vec::new();
     for proto::BackupKey { bucket, key } in only {
-        let selector = BucketName::stored(bucket).and_then(|bucket| {
-            if key.is_empty() {
-                Ok(BackupSelector::Bucket(bucket))
-            } else {
-                Key::new(bucket, key.clone()).map(BackupSelector::Key)
-            }
-        });
+        let selector =
+            BucketName::stored(bucket).and_then(|it| BackupSelector::at(it, key.clone()));
         selectors.push(selector.map_err(|error| status::invalid(Reason::BadName, error))?);
     }
     selectors.sort_by(|a, b| a.order().cmp(&b.order()));
