@@ -21,6 +21,9 @@ const KIND_SHIFT: u32 = 60;
 const LIFE: u64 = 2;
 /// The first write of the present life: the hash of its actor, and its counter.
 const FIRST_WRITE: u64 = 3;
+/// The lowest epoch of a mark for writes that a delete has seen, but its node has not. The lives that they began have ended. The lower
+/// bits are those of the actor's mark as a first write.
+const DELETED_UP_TO: u64 = 1 << (KIND_SHIFT - 1);
 /// Stands in for the mark of a value that was stored without one.
 const UNMARKED: Dot = Dot {
     actor: Actor {
@@ -43,9 +46,16 @@ impl Object {
     /// Whether one of its values belongs to a life that a delete has ended.
     pub fn has_ended(&self, value: &Version) -> bool {
         let others = || self.versions().flat_map(|(_, other)| other.marks());
-        lives(value).any(|own| {
+        let is_outnumbered = |own: Dot| {
             others().any(|other| other.actor == own.actor && other.counter > own.counter)
-        })
+        };
+        let is_deleted = |own: Dot| {
+            others().any(|other| other.actor == own.actor && other.counter >= own.counter)
+        };
+        lives(value).any(is_outnumbered)
+            || of_kind(value, FIRST_WRITE)
+                .map(deleted_up_to)
+                .any(is_deleted)
     }
 
     pub fn has_life_marks(&self) -> bool {
@@ -90,23 +100,40 @@ impl Object {
                 && context.covers(*own);
             for mut life in lives(version).filter(|it| step != LifeStep::Begin || *it != UNMARKED) {
                 life.counter = life.counter.saturating_add(ends.into());
-                match marks.iter_mut().find(|known| known.actor == life.actor) {
-                    Some(known) => *known = life.max(*known),
-                    None => marks.push(life),
-                }
+                raise(&mut marks, life);
             }
         }
         if marks.is_empty() && step != LifeStep::End {
             let actor = name(LIFE, |writer| dot.encode(writer));
             marks.push(Dot { actor, counter: 1 });
         }
-        let continued = versions.first().filter(|_| step == LifeStep::Continue);
-        let first = continued.map(|(own, version)| {
-            let known = of_kind(version, FIRST_WRITE).next();
-            known.unwrap_or_else(|| first_write(*own))
-        });
-        if step != LifeStep::End {
-            marks.insert(1, first.unwrap_or_else(|| first_write(dot)));
+        let mut firsts = Vec::new();
+        for (own, version) in versions.iter().filter(|(_, it)| is_current(it)) {
+            let mut known = of_kind(version, FIRST_WRITE).peekable();
+            let unmarked = known.peek().is_none().then(|| first_write(*own));
+            firsts.extend(known.chain(unmarked));
+        }
+        match step {
+            LifeStep::Continue if !firsts.is_empty() => {}
+            LifeStep::Continue | LifeStep::Begin => firsts = vec![first_write(dot)],
+            LifeStep::End => firsts.clear(),
+        }
+        for first in firsts {
+            if !marks.contains(&first) {
+                let pairs = marks
+                    .iter()
+                    .filter(|it| is_of_kind(it, FIRST_WRITE))
+                    .count();
+                marks.insert(marks.len().min(2 * pairs + 1), first);
+            }
+        }
+        let unknown = context
+            .clock()
+            .filter(|(actor, count)| step == LifeStep::End && self.count_of(*actor) < *count)
+            .map(|(actor, counter)| deleted_up_to(first_write(Dot { actor, counter })));
+        let earlier = versions.iter().flat_map(|(_, it)| it.marks()).copied();
+        for mark in unknown.chain(earlier.filter(is_deleted_up_to)) {
+            raise(&mut marks, mark);
         }
         marks.truncate(LIFE_MARKS_MAX);
         marks
@@ -120,7 +147,9 @@ impl Version {
             return;
         }
         let marks = &mut Arc::make_mut(self.trail.get_or_insert_default()).marks;
-        marks.retain(|mark| !is_of_kind(mark, LIFE) && !is_of_kind(mark, FIRST_WRITE));
+        marks.retain(|it| {
+            !is_of_kind(it, LIFE) && !is_of_kind(it, FIRST_WRITE) && !is_deleted_up_to(it)
+        });
         let reserved = marks
             .iter()
             .filter(|mark| mark.actor.incarnation == RESERVED);
@@ -143,6 +172,23 @@ fn of_kind(version: &Version, kind: u64) -> impl Iterator<Item = Dot> {
 
 fn is_of_kind(mark: &Dot, kind: u64) -> bool {
     mark.actor.incarnation == RESERVED && mark.actor.epoch >> KIND_SHIFT == kind
+}
+
+/// Adds a mark, or keeps the higher of two with its name.
+fn raise(marks: &mut Vec<Dot>, mark: Dot) {
+    match marks.iter_mut().find(|known| known.actor == mark.actor) {
+        Some(known) => *known = mark.max(*known),
+        None => marks.push(mark),
+    }
+}
+
+fn deleted_up_to(mut first_write: Dot) -> Dot {
+    first_write.actor.epoch = DELETED_UP_TO | (first_write.actor.epoch % DELETED_UP_TO);
+    first_write
+}
+
+fn is_deleted_up_to(mark: &Dot) -> bool {
+    mark.actor.incarnation == RESERVED && mark.actor.epoch / DELETED_UP_TO == 1
 }
 
 fn first_write(dot: Dot) -> Dot {
@@ -230,6 +276,35 @@ mod tests {
             object.cover_lives_seen(&mut context);
             assert_eq!(context == object.context(), is_covered);
         }
+    }
+
+    #[test]
+    fn context_of_either_creation_covers_the_state_that_merges_both() {
+        let created = [1, 2].map(|node| after(&Object::default(), node, &[Begin]));
+        let mut both = created[0].clone();
+        both.sync(created[1].clone());
+        let merged = after(&both, 3, &[Continue, Continue]);
+        for read in created {
+            let mut context = read.context();
+            merged.cover_lives_seen(&mut context);
+            assert_eq!(context, merged.context());
+        }
+    }
+
+    #[test]
+    fn delete_ends_the_life_that_its_client_has_seen_although_its_node_has_not() {
+        let read = after(&Object::default(), 1, &[Begin]);
+        let touched = after(&read, 2, &[Continue]);
+        let actor = ActorSource::new(Incarnation(3)).fresh();
+        let mut deleted = Object::default();
+        let lives = deleted.next_lives(End, Dot { actor, counter: 1 }, &read.context(), 0);
+        assert_eq!(lives[0].actor.epoch, 749426879044004419);
+        let mut tombstone = Version::tombstone(0);
+        tombstone.note_lives(&lives, 0);
+        deleted.discard(&read.context());
+        deleted.event(actor, tombstone);
+        assert!(left(deleted.clone(), touched.clone()).is_empty());
+        assert_eq!(left(after(&deleted, 4, &[Begin, Continue]), touched), ["4"]);
     }
 
     #[test]
