@@ -2,7 +2,8 @@
 //!
 //! Invariant: whenever a key's last offer ends, the puts that wait for it go on in the same step.
 
-use super::{Puts, answer, reply};
+use super::execution::answer;
+use super::{Puts, reply};
 use crate::coordinator::put::step::{ClientWrite, PutStep};
 use crate::coordinator::put::tokens::ballot::BallotState;
 use crate::coordinator::put::tokens::offer::{OfferRefusal, RefusalCause};
