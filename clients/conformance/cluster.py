@@ -19,6 +19,7 @@ import hashlib
 import json
 import os
 import random
+import secrets
 import select
 import shutil
 import signal
@@ -106,6 +107,8 @@ class Cluster:
         try:
             if self.tls:
                 self._create_credentials()
+            (self.folder / "join-token").touch(0o600)
+            (self.folder / "join-token").write_text(secrets.token_hex())
             for node in self.nodes.values():
                 self._configure(node)
             self.start(*NAMES)
@@ -115,7 +118,7 @@ class Cluster:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.kill(*NAMES)
+        self.kill(*self.nodes)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     @property
@@ -133,6 +136,22 @@ class Cluster:
         for name in names:
             self._await_ready_line(self.nodes[name])
         self.await_peers()
+
+    def join(self, name: str) -> None:
+        """Adds a fourth node to a cluster without TLS or zones, and waits until it has its partitions."""
+        port, peer_port, probe_port = free_ports(3)
+        node = Node(name, port, peer_port, port, probe_port)
+        self.settings.setdefault(name, []).append(f'seeds = ["127.0.0.1:{self.nodes["n1"].peer_port}"]')
+        self._configure(node)
+        self.nodes[name] = node
+        self.start(name)
+        members = ("--server", self._url(self.nodes["n1"].port), "--json", "cluster", "members")
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while {each["role"] for each in json.loads(self._run(*members))["nodes"]} != {"member"}:
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"{name} is not admitted:\n{self.log(name)}")
+            time.sleep(0.1)
+        self._run(*members, "--wait")
 
     def await_peers(self) -> None:
         running = {name for name, node in self.nodes.items() if node.process is not None}
@@ -242,12 +261,13 @@ class Cluster:
             "shards = 1",
             "guest_threads = 1",
             f'native_cache = "{NATIVE_CACHE}"',
+            f'join_token_file = "{self.folder}/join-token"',
             *self.settings.get(node.name, []),
         ]
         if self.has_probes:
             lines.append(f'metrics = "127.0.0.1:{node.probe_port}"')
         lines += self._security(node) if self.tls else ["insecure = true"]
-        for member in self.nodes.values():
+        for member in self.nodes.values() if node.name in NAMES else ():
             lines += ["[[members]]", f'node = "{member.name}"', f'peer = "127.0.0.1:{member.peer_port}"']
             if self.zones:
                 lines.append(f'zone = "{self.zones[member.name]}"')

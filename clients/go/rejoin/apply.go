@@ -98,7 +98,12 @@ func (b *Bucket) apply(ctx context.Context, request *rejoinpb.ApplyRequest) (*re
 		}
 		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))
 	}
-	return nil, &UnknownApplyError{request.RequestId, unknown}
+	return nil, unknownApply(request, unknown)
+}
+
+func unknownApply(request *rejoinpb.ApplyRequest, cause error) error {
+	automaticIDs.doubt(request.RequestId)
+	return &UnknownApplyError{request.RequestId, cause}
 }
 
 // BatchApply applies many operations, as [Bucket.BatchPut] stores values. The Value of an item is its operation. One
@@ -117,7 +122,7 @@ func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied]
 	requests, results := runWrites(ctx, b, operations, items, b.applyRequest)
 	for index, result := range results {
 		if errors.Is(result.Err, ErrUnknownOutcome) {
-			results[index].Err = &UnknownApplyError{requests[index].RequestId, result.Err}
+			results[index].Err = unknownApply(requests[index], result.Err)
 		}
 	}
 	return results

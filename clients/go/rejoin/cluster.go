@@ -46,6 +46,7 @@ type cluster struct {
 	descriptions descriptions
 	origin       pinnedOrigin
 	retries      retryBudget
+	lanes        lanes
 	waits        waitingTimes
 	// All connections, by address. After the start, only keepFresh uses them.
 	nodes map[string]*node

@@ -259,7 +259,8 @@ func (d *Document[T]) confirm(ctx context.Context, options []WriteOption) error 
 func (d *Document[T]) send(ctx context.Context, save *preparedSave, options []WriteOption) (Applied, error) {
 	named := append(slices.Clip(options), WithCausalContext(save.from.context), WithRequestID(save.from.requestID))
 	applied, err := d.bucket.Apply(ctx, d.key, save.operation(), named...)
-	if errors.Is(err, ErrRefused) {
+	// After REQUEST_ID_FORGOTTEN and until a reload, a new save could make the same changes a second time.
+	if errors.Is(err, ErrRefused) && Reason(err) != "REQUEST_ID_FORGOTTEN" {
 		d.pending = nil
 	} else if !errors.Is(err, ErrUnavailable) {
 		d.pending = save

@@ -66,6 +66,8 @@ type request[R any] struct {
 	rounds, attempts int
 	hasOneAddress    bool
 	wait             time.Duration
+	// That of the latest attempt.
+	lane int
 	// When the latest attempt is late.
 	lateAt time.Time
 	// The node that gets the next attempt, which is not counted, in place of an untried one.
@@ -90,7 +92,7 @@ type attempt struct {
 // ask tries nodes until send succeeds, an error forbids another attempt, or attempts or time are used up. For a read,
 // send may run several times at once.
 func ask[R any](ctx context.Context, c *cluster, call call, send func(context.Context, *link) (R, error)) (R, error) {
-	r := &request[R]{call: call, cluster: c, send: send, waiting: c.waits.of(call.kind), running: 1}
+	r := &request[R]{call: call, cluster: c, send: send, waiting: c.waits.of(call.kind), running: 1, lane: noLane}
 	ctx, r.end = context.WithTimeout(ctx, cmp.Or(call.timeout, c.config.Timeout))
 	r.began = r.waiting.get()
 	// After an overload the waiting time can exceed the timeout. A frozen node would then fail reads for a long time.
@@ -230,6 +232,10 @@ func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R,
 		return reply, unavailable("", "the request found no room at %s, and was not sent", n.address)
 	}
 	defer a.link.leave()
+	if r.hasOneAddress {
+		r.lane = r.cluster.lanes.choose(r.attempts == 1, r.lane)
+	}
+	lane := r.lane
 	sentAt, connecting := time.Now(), a.link.timeToConnect()
 	patience := connecting + r.wait + r.ledger.extraWait()
 	r.lateAt = sentAt.Add(patience)
@@ -243,7 +249,10 @@ func (r *request[R]) attempt(ctx context.Context, n *node, a *attempt) (reply R,
 			sentAt = time.Now()
 		}
 		var err error
-		reply, err = r.send(r.withCopies(ctx, copies), a.link)
+		reply, err = r.send(withLane(r.withCopies(ctx, copies), lane), a.link)
+		if err == nil && lane != noLane {
+			r.cluster.lanes.onSuccess(lane, copies > 0)
+		}
 		failed, a.isLoaded = errorOf(err, r.effect), true
 	}
 	if timer.Stop() {
@@ -272,6 +281,14 @@ func (c call) withCopies(ctx context.Context, copies int) context.Context {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, copiesHeader, strconv.Itoa(copies))
+}
+
+// withLane keeps the attempt off the shared stream, which a proxy holds at one node.
+func withLane(ctx context.Context, lane int) context.Context {
+	if lane == noLane {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(withoutPipeline(ctx), laneHeader, strconv.Itoa(lane))
 }
 
 // poll starts again if the node's connections are replaced, and ends if the node is left.

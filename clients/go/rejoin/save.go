@@ -29,7 +29,7 @@ type saveBase struct {
 
 // newBase copies the documents, which the application may change in place.
 func newBase(context CausalContext, documents ...[]byte) *saveBase {
-	base := &saveBase{context: context, requestID: automaticRequestID()}
+	base := &saveBase{context: context, requestID: automaticIDs.next()}
 	for _, document := range documents {
 		base.documents = append(base.documents, bytes.Clone(document))
 		base.sizeBytes += len(document)
@@ -105,6 +105,7 @@ func (b *Bucket) save(ctx context.Context, put *rejoinpb.PutRequest, base *saveB
 	if err := copyFields(options, request, "a save"); err != nil {
 		return Written{}, err
 	}
+	request.IsRepeat = automaticIDs.isRepeat(request.RequestId)
 	reply, err := b.apply(ctx, request)
 	if err != nil {
 		return Written{}, err

@@ -5,8 +5,6 @@
 package rejoin
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -41,9 +39,9 @@ func (b *Bucket) applyRequest(item Item) (*rejoinpb.ApplyRequest, error) {
 		put.Context = nil
 	}
 	if len(put.RequestId) == 0 {
-		put.RequestId = automaticRequestID()
+		put.RequestId = automaticIDs.next()
 	}
-	request := &rejoinpb.ApplyRequest{Bucket: b.name, Key: []byte(item.Key), Operation: item.Value}
+	request := &rejoinpb.ApplyRequest{Bucket: b.name, Key: []byte(item.Key), Operation: item.Value, IsRepeat: automaticIDs.isRepeat(put.RequestId)}
 	return request, copyFields(put, request, "an operation")
 }
 
@@ -86,9 +84,4 @@ func copyFields(put *rejoinpb.PutRequest, request proto.Message, kind string) (e
 		return err == nil
 	})
 	return err
-}
-
-// automaticRequestID makes up an id. With the prefix, its write needs no majority.
-func automaticRequestID() []byte {
-	return fmt.Appendf(nil, "auto:%016x%016x", rand.Uint64(), rand.Uint64())
 }

@@ -3,10 +3,10 @@
 // Invariant: after the unknown outcome of an attempt without a token, an operation is sent again only in an `exact`
 // bucket. Elsewhere the next coordinator may not have its receipt, and would apply it a second time.
 
-import { bytesToHex } from "@noble/hashes/utils.js";
+import { doubt, isRepeat } from "./automatic-ids.ts";
 import { sizeOf } from "./batch.ts";
 import { type Descriptions, routeOf } from "./descriptions.ts";
-import { UnknownOutcomeError } from "./errors.ts";
+import { RefusedError, UnavailableError, UnknownOutcomeError } from "./errors.ts";
 import type { ApplyRequest, ApplyResponse } from "./gen/rejoin/v1/kv_pb.js";
 import { type Deadline, type Nodes, sleep } from "./nodes.ts";
 import { ATTEMPTS_MAX, backoffMs } from "./retry.ts";
@@ -14,15 +14,11 @@ import { issueFor, sendWrite } from "./send-write.ts";
 import { textOrBytes } from "./values.ts";
 import { Write } from "./write-state.ts";
 
-/** Text, so that it can travel in JSON or as an `Idempotency-Key`. With the prefix, its write needs no majority. */
-export function randomRequestId(): string {
-  return `auto:${bytesToHex(crypto.getRandomValues(new Uint8Array(16)))}`;
-}
-
 export async function sendOperation(
   request: ApplyRequest,
   { nodes, descriptions, deadline }: { nodes: Nodes; descriptions: Descriptions; deadline: Deadline },
 ): Promise<ApplyResponse> {
+  request.isRepeat = isRepeat(request.requestId);
   const description = await descriptions.get(request.bucket, deadline);
   // Where a retry without a token is safe, a node that hangs must leave time for it.
   const share = description.isExact ? 0.5 : 1;
@@ -38,6 +34,8 @@ export async function sendOperation(
         return kv.apply({ ...request, ...fields }, { ...attempt, timeoutMs });
       });
     } catch (error) {
+      // An abort leaves the outcome open too.
+      if (!(error instanceof RefusedError || error instanceof UnavailableError)) doubt(request.requestId);
       // That this attempt stored nothing says nothing of an earlier one.
       if (!(error instanceof UnknownOutcomeError)) throw unknown ?? error;
       unknown = error;

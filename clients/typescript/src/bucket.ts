@@ -4,7 +4,8 @@
 
 import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { randomRequestId, sendOperation } from "./apply.ts";
+import { sendOperation } from "./apply.ts";
+import { automaticId, doubt, isRepeat } from "./automatic-ids.ts";
 import { type Batch, type BatchResult, runBatch, sizeOf } from "./batch.ts";
 import { type ChangePage, type ChangesOptions, changePages } from "./changes.ts";
 import type { Attempt, Channel } from "./channel.ts";
@@ -427,7 +428,7 @@ export class Bucket<T> {
       bucket: this.name,
       key: encodeKey(key),
       operation: encodeOperation(operation),
-      requestId: encodeKey(requestId?.length ? requestId : randomRequestId()),
+      requestId: encodeKey(requestId?.length ? requestId : automaticId()),
       omitValue,
       ttlMs: encodeTtl(ttlMs),
       condition: choice("applyIf", CONDITIONS, applyIf),
@@ -654,7 +655,9 @@ export class Bucket<T> {
     checkOptions("batchApply", options, known.APPLY);
     const requests = Array.from(items, (item) => {
       checkOptions("an item of batchApply", item, known.APPLY_ITEM);
-      return this.#applyRequest({ ...options, ...item });
+      const request = this.#applyRequest({ ...options, ...item });
+      request.isRepeat = isRepeat(request.requestId);
+      return request;
     });
     const results = await this.#writeBatch("batchApply", options, {
       requests,
@@ -664,6 +667,7 @@ export class Bucket<T> {
       const request = requests[index]!;
       if (item.ok) return { ok: true, result: this.#applied(request, item.result) };
       if (!(item.error instanceof UnknownOutcomeError)) return item;
+      doubt(request.requestId);
       return { ok: false, error: item.error.withRequestId(textOrBytes(request.requestId)) };
     });
   }

@@ -19,6 +19,7 @@ import {
   type Verdict,
   WRONG_CLUSTER,
 } from "./retry.ts";
+import type { Lanes } from "./lanes.ts";
 import type { WaitingTime, WaitingTimes } from "./waiting-times.ts";
 import type { Stamp, Write } from "./write-state.ts";
 
@@ -28,6 +29,7 @@ const OUTCOME_UNKNOWN = "OUTCOME_UNKNOWN";
 /** Added to the waiting time of a write, so that its copies do not starve each other on a slow link. */
 const WRITE_MS_PER_BYTE = 2 / 1_000;
 const COPIES_HEADER = "rejoin-copies";
+const LANE_HEADER = "rejoin-lane";
 const SPARES_MAX = 256;
 
 /** Those of repeatable attempts that have succeeded. In Node, a new one costs more than all else that a call does here. */
@@ -39,6 +41,7 @@ export type Send<T> = (channel: Channel, attempt: Attempt, stamps: readonly Stam
 /** What the calls of a client share. */
 export interface Fleet {
   readonly retries: RetryBudget;
+  readonly lanes: Lanes;
   readonly waitingTimes: WaitingTimes;
   peer(url: string): Peer;
   isDoubted(url: string): boolean;
@@ -61,6 +64,7 @@ interface Flight {
   readonly sentAt: number;
   /** The earlier attempts that were in flight when it was sent. */
   readonly copies: number;
+  readonly lane: number | undefined;
   /** It has ended, or the call has left it. */
   isOver: boolean;
   error?: RejoinError;
@@ -222,6 +226,7 @@ export class Call<T> {
       isFallback: this.#fallback !== undefined,
       sentAt: performance.now(),
       copies: this.#inFlight(),
+      lane: this.#nextLane(channel),
       isOver: false,
     };
     this.#untried = this.#untried.filter((url) => url !== peer.url);
@@ -232,18 +237,25 @@ export class Call<T> {
     return flight;
   }
 
+  #nextLane(channel: Channel): number | undefined {
+    if (this.#urls.length > 1 || channel.isOfPage) return undefined;
+    return this.#fleet.lanes.choose(this.#flights.length === 0, this.#flights.at(-1)?.lane);
+  }
+
   async #fly(flight: Flight): Promise<void> {
-    const { peer, controller } = flight;
+    const { peer, controller, lane } = flight;
     const isFeed = this.#plan.longPoll !== undefined;
     const link = peer.acquire(isFeed);
     try {
       if (this.#plan.effect === "write") await this.#connect(link.channel, controller?.signal);
-      const isAlone = flight !== this.#flights[0];
+      const isAlone = flight !== this.#flights[0] || lane !== undefined;
       const attempt: Attempt = { timeoutMs: this.#attemptMs(), signal: controller?.signal, isAlone };
       // The node then holds back a large reply. In a page, the header would delay the copy by a preflight request.
       const isCopy = this.#plan.effect === "read" && flight.copies > 0;
       if (isCopy && !link.channel.isOfPage) attempt.headers = { [COPIES_HEADER]: `${flight.copies}` };
+      if (lane !== undefined) attempt.headers = { ...attempt.headers, [LANE_HEADER]: `${lane}` };
       const result = await this.#send(link.channel, attempt, flight.stamps);
+      if (lane !== undefined) this.#fleet.lanes.onSuccess(lane, flight.copies > 0);
       if (!flight.isOver) this.#onAnswer(flight, link);
       // Another attempt may still carry a part of a batch.
       if (!this.#writes || this.#areWritesOver()) this.#outcome ??= { result };

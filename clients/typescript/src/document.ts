@@ -278,7 +278,8 @@ export class OpenDocument<T> {
         this.warnings = [...new Set([...this.warnings, ...(applied.warnings ?? [])])];
         return applied;
       } catch (error) {
-        if (error instanceof RefusedError) this.#pending = undefined;
+        // After REQUEST_ID_FORGOTTEN and until a reload, a new save could make the same changes a second time.
+        if (error instanceof RefusedError && error.reason !== "REQUEST_ID_FORGOTTEN") this.#pending = undefined;
         if (error instanceof UnavailableError) this.#pending = earlier;
         throw error;
       }

@@ -82,7 +82,7 @@ export class GrpcWebChannel implements Channel {
   }
 
   async batchApply(requests: ApplyRequest[], attempt: Attempt) {
-    if (requests.some(({ writeToken }) => writeToken.length > 0)) {
+    if (requests.some(({ writeToken, isRepeat }) => writeToken.length > 0 || isRepeat)) {
       return repliesOf(requests.map((request) => this.kv.apply(request, attempt)));
     }
     const { path, body } = encodeBatchApply(requests);

@@ -6,6 +6,7 @@
 // Invariant: the client moves to another cluster only if no node of its own answers, and all seeds lead to the same
 // other one.
 
+import { Lanes } from "./lanes.ts";
 import { createClient } from "@connectrpc/connect";
 import { Call, type Fleet, type Send } from "./call.ts";
 import type { Attempt, Channel, Token } from "./channel.ts";
@@ -98,6 +99,7 @@ export interface Roster {
 
 export class Nodes implements Fleet {
   readonly retries = new RetryBudget();
+  readonly lanes = new Lanes();
   readonly waitingTimes = new WaitingTimes();
   readonly #options: ClusterOptions;
   readonly #dial: Dial;

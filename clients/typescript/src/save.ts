@@ -2,7 +2,7 @@
 //
 // Invariant: a context is sent only with the documents that came with it, and those go as they are stored.
 
-import { randomRequestId } from "./apply.ts";
+import { automaticId } from "./automatic-ids.ts";
 import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, mayLeaveOut, snapshotOf } from "./codec.ts";
 import { findDefaults } from "./defaults.ts";
 import { RefusedError } from "./errors.ts";
@@ -77,7 +77,7 @@ export class Base {
     const { context, documents } = this;
     const digits = isJsonCodec(codec) ? new Digits(documents) : undefined;
     const keepDigits = (json: string) => digits?.restore(json) ?? json;
-    this.#requestId ??= randomRequestId();
+    this.#requestId ??= automaticId();
     const save = { context, requestId: this.#requestId, edited, isFromDefaults: false };
     const [stored, ...others] = documents;
     const show = (document: string) => roundTrip(document, codec);

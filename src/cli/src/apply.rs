@@ -1,6 +1,6 @@
 //! `rejoin apply`: operations on the keys of a bucket that has a type, and saves in one that merges edits.
 //!
-//! Invariant: every operation has a request id, and is never sent again after an unknown outcome.
+//! Invariant: every operation has a request id, and is sent again after an unknown outcome only with its write token.
 
 use crate::arguments::Server;
 use crate::arguments::data::ApplyArgs;
@@ -13,11 +13,12 @@ use crate::lines::fields::JsonFields;
 use crate::lines::options::InputOptions;
 use crate::lines::record::{Place, VALUE_RECORD_BYTES_MAX};
 use crate::lines::{LineError, LineJob};
-use crate::output::{BytesView, Format, ValueView};
+use crate::output::{BytesView, ValueView};
 use crate::retry::retrying;
+use crate::token_writer::TokenWriter;
 use bytes::Bytes;
+use rejoin_client::automatic_ids;
 use rejoin_core::escape::{escape, one_line};
-use rejoin_wire::key_value::automatic_request_id;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 use std::fmt::{self, Display, Formatter};
@@ -43,7 +44,7 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
         ..proto::ApplyRequest::default().with_options(apply.write.options())
     };
     if let Some(file) = &apply.batch {
-        return batch(file, &template, &connection, format).await;
+        return batch(file, &template, &connection, server).await;
     }
     if apply.context.is_some()
         && !apply.if_context
@@ -61,10 +62,13 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
     let request = proto::ApplyRequest {
         key: apply.key.unwrap_or_default(),
         operation,
-        request_id: apply.request_id.map_or_else(random_id, Bytes::from),
+        request_id: apply
+            .request_id
+            .map_or_else(automatic_ids::make, Bytes::from),
         ..template
     };
-    let reply = send(&request, &connection).await;
+    let writer = TokenWriter::open(&connection, server, &request.bucket).await?;
+    let reply = send(&request, &writer).await;
     let reply = reply.map_err(|status| with_retry_advice(status, &request))?;
     format.print(&AppliedView::new(&reply, &request));
     if reply.replayed {
@@ -83,16 +87,15 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub fn random_id() -> Bytes {
-    automatic_request_id(rand::random())
-}
-
 async fn send(
     request: &proto::ApplyRequest,
-    connection: &Connection,
+    writer: &TokenWriter<'_>,
 ) -> Result<proto::ApplyResponse, Status> {
-    let request = connection.request(request.clone());
-    connection.shown(connection.kv().apply(request).await)
+    let request = proto::ApplyRequest {
+        is_repeat: automatic_ids::is_repeat(&request.request_id),
+        ..request.clone()
+    };
+    writer.write(&request.key, &request).await
 }
 
 fn with_retry_advice(status: Status, request: &proto::ApplyRequest) -> anyhow::Error {
@@ -109,8 +112,9 @@ async fn batch(
     file: &Path,
     template: &proto::ApplyRequest,
     connection: &Connection,
-    format: Format,
+    server: &Server,
 ) -> anyhow::Result<()> {
+    let format = server.format();
     let name = &template.bucket;
     let properties = bucket::fetch_properties(name, connection).await?;
     if properties.r#type.is_empty() && !properties.edits() {
@@ -122,9 +126,10 @@ async fn batch(
         record_bytes_max: VALUE_RECORD_BYTES_MAX,
         ..InputOptions::default()
     };
+    let writer = TokenWriter::open(connection, server, name).await?;
     let mut job = LineJob::open(file, options, format)?;
     let apply = async |request: proto::ApplyRequest| {
-        let attempt = async || send(&request, connection).await;
+        let attempt = async || send(&request, &writer).await;
         match retrying(CommandEffect::Writes, attempt).await {
             Ok(reply) => Ok(AppliedView::new(&reply, &request)),
             Err(status)
@@ -161,7 +166,9 @@ fn parse(
     let key = fields.take_key()?.ok_or("\"key\" is missing")?;
     let operation = fields.take_bytes("operation")?;
     let operation = operation.ok_or("\"operation\" is missing")?;
-    let request_id = fields.take_name("request_id")?.unwrap_or_else(random_id);
+    let request_id = fields
+        .take_name("request_id")?
+        .unwrap_or_else(automatic_ids::make);
     if request_id.is_empty() {
         return Err("\"request_id\" is empty".to_owned());
     }

@@ -5,9 +5,10 @@
 use crate::arguments::{DeleteArgs, Server};
 use crate::connection::Connection;
 use crate::failure::FailureKind;
+use crate::input;
 use crate::key_value::{condition, current_context, note_warnings, replicas_text};
 use crate::readable::count;
-use crate::{bucket, input};
+use crate::token_writer::TokenWriter;
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
@@ -60,19 +61,18 @@ pub async fn run(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         condition: condition(false, delete.if_context, delete.if_present).into(),
         ..proto::DeleteRequest::default().with_options(delete.write.options())
     };
-    let mut reply = send(&request, &connection).await?;
+    let writer = TokenWriter::open(&connection, server, &request.bucket).await?;
+    let mut reply = writer.write(&request.key, &request).await?;
     if reply.siblings > 0 && delete.context.is_none() {
         // A write has come between the get and the delete. Without a context, the coordinator does both in one turn.
         request.context.clear();
-        reply = send(&request, &connection).await?;
+        reply = writer.write(&request.key, &request).await?;
     }
     let format = server.format();
     let survivors = count(reply.siblings, "value");
     if reply.siblings > 0 {
-        let bucket = bucket::fetch_properties(&request.bucket, &connection)
-            .await
-            .unwrap_or_default();
-        let is_merged = bucket.merge_on_put() && bucket.resolver.is_some();
+        let bucket = writer.properties();
+        let is_merged = bucket.is_some_and(|it| it.merge_on_put() && it.resolver.is_some());
         if is_merged || delete.context.is_none() {
             return Err(FailureKind::Refused.error(format!(
                 "the key still has {survivors}, written since it was read, which may hold all that was to be deleted; delete it again without --context"
@@ -88,16 +88,4 @@ pub async fn run(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         note_warnings(&reply.warnings, format);
     }
     Ok(())
-}
-
-async fn send(
-    request: &proto::DeleteRequest,
-    connection: &Connection,
-) -> Result<proto::DeleteResponse, tonic::Status> {
-    connection.shown(
-        connection
-            .kv()
-            .delete(connection.request(request.clone()))
-            .await,
-    )
 }

@@ -165,7 +165,7 @@ fn message(error: &anyhow::Error) -> String {
 }
 
 /// A caller who is denied access also gets the id of the request, by which an operator finds it in the node's log.
-fn status_message(status: &Status) -> String {
+pub fn status_message(status: &Status) -> String {
     let message = one_line(status.message());
     let id = status.metadata().get("x-request-id");
     match (status.code(), id.and_then(|id| id.to_str().ok())) {

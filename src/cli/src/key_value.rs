@@ -11,6 +11,7 @@ use crate::plugin_names::PluginNames;
 use crate::readable::count;
 use crate::save;
 use crate::streams;
+use crate::token_writer::TokenWriter;
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
@@ -188,7 +189,8 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         note_warnings(&view.warnings, format);
         return Ok(());
     }
-    let reply = save::put_or_save(request, base, &connection).await?;
+    let writer = TokenWriter::open(&connection, server, &request.bucket).await?;
+    let reply = save::put_or_save(request, base, &writer).await?;
     let names = names_for(&reply.resolved, &[], &connection, format).await;
     let view = PutView::new(&reply, &names);
     format.print(&view);

@@ -44,7 +44,8 @@ pub mod serve;
 mod staging;
 pub mod storage;
 pub mod table;
-pub mod tokens;
+pub mod token_writer;
+mod tokens;
 mod top;
 pub mod watch;
 

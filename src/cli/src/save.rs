@@ -3,7 +3,8 @@
 //! Invariant: a context is sent only with the documents that came with it.
 
 use crate::connection::Connection;
-use crate::{bucket, input};
+use crate::input;
+use crate::token_writer::TokenWriter;
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_client::save::{SaveBase, as_put_reply};
@@ -73,25 +74,21 @@ pub async fn fetch_base(
 pub async fn put_or_save(
     put: proto::PutRequest,
     base: Option<SaveBase>,
-    connection: &Connection,
+    writer: &TokenWriter<'_>,
 ) -> anyhow::Result<proto::PutResponse> {
     // Without a description a put is safe: it is refused if it needed to be a save.
     if let Some(base) = base.filter(|base| !base.documents.is_empty())
         && let Some(mut save) = base.save_for(&put)
-        && let Ok(properties) = bucket::fetch_properties(&put.bucket, connection).await
-        && properties.edits == Some(true)
+        && writer.properties().is_some_and(proto::Properties::edits)
     {
         // So running the command again counts once. Under a condition, a second writer of the same change must fail instead.
         if save.condition() == proto::Condition::Unspecified {
             let digest = Sha256::new()
                 .chain_update(&save.context)
                 .chain_update(&save.operation);
-            let half = digest.finalize()[..16].try_into().expect("16 bytes");
-            save.request_id = automatic_request_id(u128::from_be_bytes(half));
+            save.request_id = automatic_request_id(hex::encode(&digest.finalize()[..16]));
         }
-        let reply = connection.kv().apply(connection.request(save)).await;
-        return Ok(as_put_reply(connection.shown(reply)?));
+        return Ok(as_put_reply(writer.write(&save.key, &save).await?));
     }
-    let reply = connection.kv().put(connection.request(put)).await;
-    Ok(connection.shown(reply)?)
+    Ok(writer.write(&put.key, &put).await?)
 }

@@ -4,6 +4,7 @@
 //! Elsewhere the next coordinator may not have its receipt, and would apply it a second time.
 
 use crate::attempts::NodeAttempt;
+use crate::automatic_ids::{self, InFlightId};
 use crate::bucket::{Bucket, ttl_ms};
 use crate::calls::{self, WriteRoute};
 use crate::error::Error;
@@ -15,7 +16,6 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, CLIENT_REQUESTS_PER_NODE_MAX};
-use rejoin_wire::key_value::automatic_request_id;
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -94,7 +94,7 @@ impl<V> Apply<V> {
             bucket: bucket.name.clone(),
             key: Bytes::copy_from_slice(key),
             operation,
-            request_id: automatic_request_id(rand::random()),
+            request_id: automatic_ids::make(),
             ..proto::ApplyRequest::default()
         };
         Self {
@@ -202,6 +202,23 @@ pub fn batch_apply<V: Send + 'static>(
 
 /// Returns the reply, and the address that gave it.
 pub(crate) async fn send(
+    bucket: &Bucket,
+    request: &proto::ApplyRequest,
+    end: Instant,
+) -> Result<(proto::ApplyResponse, String), Error> {
+    let repeat = automatic_ids::is_repeat(&request.request_id).then(|| proto::ApplyRequest {
+        is_repeat: true,
+        ..request.clone()
+    });
+    let in_flight = InFlightId::new(&request.request_id);
+    let outcome = send_attempts(bucket, repeat.as_ref().unwrap_or(request), end).await;
+    if !outcome.as_ref().is_err_and(Error::may_be_stored) {
+        in_flight.on_known_outcome();
+    }
+    outcome
+}
+
+async fn send_attempts(
     bucket: &Bucket,
     request: &proto::ApplyRequest,
     end: Instant,

@@ -77,6 +77,8 @@ pub struct Attempts<'a> {
     /// The nodes that are left of this round.
     candidates: Vec<Target>,
     has_one_address: bool,
+    /// That of the latest attempt.
+    lane: Option<u32>,
     settlement: Settlement,
     rounds: u32,
     count: u32,
@@ -136,6 +138,7 @@ impl<'a> Attempts<'a> {
             believes_refusal: true,
             candidates: Vec::new(),
             has_one_address: false,
+            lane: None,
             settlement: Settlement::default(),
             rounds: 0,
             count: 0,
@@ -160,8 +163,13 @@ impl<'a> Attempts<'a> {
         let membership = self.membership;
         let start = |turn: Turn, attempt: NodeAttempt, is_copy: bool| {
             let url = Arc::clone(&turn.target.url);
-            let ending = finish(membership, turn, send(attempt));
-            let ending = ending.map(move |(turn, outcome)| (turn, outcome, is_copy));
+            let lane = attempt.earlier.lane;
+            let ending = finish(membership, turn, send(attempt)).map(move |(turn, outcome)| {
+                if let (Some(lane), Ok(_)) = (lane, &outcome) {
+                    membership.lanes.on_success(lane, is_copy);
+                }
+                (turn, outcome, is_copy)
+            });
             (url, Box::pin(ending))
         };
         let mut flying = Vec::new();
@@ -228,6 +236,9 @@ impl<'a> Attempts<'a> {
         let route = self.route;
         let issue = || membership.write_token(route, terms?.is_local, &turn.target);
         let token = self.settlement.next_token(in_flight, issue);
+        if self.has_one_address {
+            self.lane = membership.lanes.choose(self.count == 1, self.lane);
+        }
         NodeAttempt {
             line: Arc::clone(turn.feed_line.as_ref().unwrap_or(&turn.line)),
             left: self.left(),
@@ -235,6 +246,7 @@ impl<'a> Attempts<'a> {
                 exist: self.count > 1,
                 // A node must not hold back the reply to a write.
                 in_flight: if token.is_some() { 0 } else { in_flight },
+                lane: self.lane,
             },
             token,
         }

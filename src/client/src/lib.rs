@@ -43,6 +43,9 @@
 
 mod apply;
 mod attempts;
+// For the command line. Not part of the interface.
+#[doc(hidden)]
+pub mod automatic_ids;
 pub mod bucket;
 mod bucket_differences;
 mod calls;
@@ -57,6 +60,7 @@ mod descriptions;
 mod document;
 pub mod error;
 mod finite;
+mod lanes;
 mod lateness;
 pub mod listing;
 mod liveness;
@@ -82,7 +86,9 @@ mod retry_budget;
 pub mod save;
 mod scan;
 mod session_contexts;
-mod settlement;
+// For the command line. Not part of the interface.
+#[doc(hidden)]
+pub mod settlement;
 pub mod tls;
 pub mod token;
 mod token_source;
@@ -92,7 +98,9 @@ mod upload;
 pub mod value;
 pub mod watch;
 mod write_options;
-mod write_token;
+// For the command line. Not part of the interface.
+#[doc(hidden)]
+pub mod write_token;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};

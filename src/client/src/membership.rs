@@ -6,6 +6,7 @@
 //! that it was given lead to the same other one.
 
 use crate::error::Error;
+use crate::lanes::Lanes;
 use crate::lateness::WaitingTimes;
 use crate::node_channel::{NodeChannel, timed_out};
 use crate::node_health::DoubtCause;
@@ -34,6 +35,7 @@ const RING_WAIT: Duration = Duration::from_millis(250);
 pub struct Membership {
     pub nodes: Nodes,
     pub retries: RetryBudget,
+    pub lanes: Lanes,
     pub times: WaitingTimes,
     /// The client's own.
     zone: Option<String>,
@@ -70,6 +72,7 @@ impl Membership {
         Self {
             nodes,
             retries: RetryBudget::default(),
+            lanes: Lanes::default(),
             times: WaitingTimes::default(),
             zone: None,
             seeds: Vec::new(),

@@ -63,11 +63,16 @@ pub struct EarlierAttempts {
     /// Then the call shares no stream, which a proxy keeps at the node that has failed or is late.
     pub exist: bool,
     pub in_flight: usize,
+    /// Tells a load balancer which node to use. Such a call shares no stream either.
+    pub lane: Option<u32>,
 }
 
 impl EarlierAttempts {
     /// Lets the node hold back a large reply, of which a copy may be on its way.
     pub fn mention<T>(self, request: &mut Request<T>) {
+        if let Some(lane) = self.lane {
+            request.metadata_mut().insert("rejoin-lane", lane.into());
+        }
         if self.in_flight > 0 {
             request
                 .metadata_mut()
@@ -136,8 +141,9 @@ impl NodeChannel {
         let deadline = Instant::now() + timeout;
         let is_concurrent = self.places.available_permits() + 1 < CLIENT_REQUESTS_PER_NODE_MAX;
         let connection = self.connection();
+        let may_share = !earlier.exist && earlier.lane.is_none();
         let call = async {
-            if let Some(pipeline) = connection.pipeline.as_ref().filter(|_| !earlier.exist)
+            if let Some(pipeline) = connection.pipeline.as_ref().filter(|_| may_share)
                 && let Some(outcome) = pipeline.call(message, deadline, is_concurrent).await
             {
                 return outcome;

@@ -2,9 +2,9 @@
 //!
 //! Invariant: a context is sent only with the documents that came with it.
 
+use crate::automatic_ids;
 use crate::value::Read;
 use bytes::Bytes;
-use rejoin_wire::key_value::automatic_request_id;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 
@@ -22,7 +22,7 @@ impl SaveBase {
         Self {
             context,
             documents,
-            request_id: automatic_request_id(rand::random()),
+            request_id: automatic_ids::make(),
         }
     }
 

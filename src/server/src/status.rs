@@ -251,6 +251,7 @@ fn of_rejection(kind: Rejection) -> (Code, Reason) {
         Rejection::BucketNotTyped => (Code::FailedPrecondition, Reason::BucketNotTyped),
         Rejection::InvalidState => (Code::InvalidArgument, Reason::InvalidState),
         Rejection::RequestIdReused => (Code::InvalidArgument, Reason::RequestIdReused),
+        Rejection::RequestIdForgotten => (Code::FailedPrecondition, Reason::RequestIdForgotten),
         Rejection::Conflict => (Code::Aborted, Reason::WriteConflict),
         Rejection::BaseRequired => (Code::Aborted, Reason::BaseRequired),
         Rejection::DocumentGone => (Code::Aborted, Reason::DocumentGone),

@@ -20,6 +20,7 @@ use rejoin_core::limits::edits::{SAVE_BASE_BYTES_MAX, SAVE_DEFAULTS_BYTES_MAX};
 use rejoin_core::limits::writes::REQUEST_ID_BYTES_MAX;
 use rejoin_core::names::{BucketName, Key, NameError};
 use rejoin_core::owned_bytes::OwnedBytes;
+use std::fmt::Display;
 
 /// Begins the request ids that clients add by themselves. Otherwise every operation and save would need a majority.
 const AUTOMATIC_ID_PREFIX: &str = "auto:";
@@ -148,6 +149,9 @@ pub fn decode_apply(request: proto::ApplyRequest) -> Decoded<PutRequest> {
     let mut put = decode_put(put.with_options(options))?;
     put.terms.kind = WriteKind::Operation;
     put.terms.omits_view = request.omit_value;
+    if request.is_repeat {
+        put.terms.repeats_since_ms = made_at_ms(&put.terms.request_id);
+    }
     Ok(put)
 }
 
@@ -171,9 +175,15 @@ pub(crate) fn encode_condition(condition: Option<WriteCondition>) -> proto::Cond
     }
 }
 
-/// A request id that a client makes up from a number. It is printable, so that a user can pass it to a retry.
-pub fn automatic_request_id(unique: u128) -> Bytes {
-    format!("{AUTOMATIC_ID_PREFIX}{unique:032x}").into()
+/// A request id that a client makes up. It is printable, so that a user can pass it to a retry.
+pub fn automatic_request_id(unique: impl Display) -> Bytes {
+    format!("{AUTOMATIC_ID_PREFIX}{unique}").into()
+}
+
+/// The time in an id of the form `auto:MILLISECONDS:UNIQUE`.
+pub fn made_at_ms(id: &[u8]) -> Option<u64> {
+    let rest = str::from_utf8(id).ok()?.strip_prefix(AUTOMATIC_ID_PREFIX)?;
+    rest.split_once(':')?.0.parse().ok()
 }
 
 /// A copy, so that it does not keep the buffer that it came in.

@@ -469,6 +469,7 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         condition: encode_condition(request.terms.condition).into(),
         request_id: request.terms.request_id.clone(),
         is_id_automatic: request.terms.is_id_automatic,
+        repeats_since_ms: request.terms.repeats_since_ms,
         omits_view: request.terms.omits_view,
         caller: request.terms.caller.as_deref().map(str::to_owned),
         is_admin: request.terms.is_admin,
@@ -531,6 +532,7 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             condition: decode_condition(forward.condition)?,
             request_id: decode_request_id(&forward.request_id)?,
             is_id_automatic: forward.is_id_automatic,
+            repeats_since_ms: forward.repeats_since_ms,
             token: decode_token(&forward.write_token, forward.is_sole_attempt)?,
             ..WriteTerms::default()
         },

@@ -155,7 +155,7 @@ impl Faults {
                 let sign = [1, -1][(fault.rng % 2) as usize];
                 self.set_clock(fault.victims[0], sign * HOUR_MS).await;
             }
-            Kind::Cut => self.cut(fault),
+            Kind::Cut | Kind::Partial => self.cut(fault),
             Kind::OneWay => self.each_way(fault, Flow::Stalled),
             Kind::Slow => {
                 let delay = Duration::from_millis(30 + fault.rng / 8 % 970);
@@ -233,7 +233,7 @@ impl Faults {
             }
             Kind::Pause | Kind::LongPause => self.harness.cluster.resume(fault.victims[0]),
             Kind::Clock => self.set_clock(fault.victims[0], 0).await,
-            Kind::Cut => self.mend_cut(fault),
+            Kind::Cut | Kind::Partial => self.mend_cut(fault),
             Kind::OneWay | Kind::Slow | Kind::Lossy | Kind::Narrow => {
                 self.each_way(fault, Flow::Free)
             }
@@ -462,6 +462,9 @@ impl Faults {
     }
 
     fn across(&self, fault: &Fault) -> Vec<(usize, usize)> {
+        if let (Kind::Partial, [one, others @ ..]) = (fault.kind, &fault.victims[..]) {
+            return others.iter().map(|other| (*one, *other)).collect();
+        }
         let outside = (0..self.names.len()).filter(|place| !fault.victims.contains(place));
         let pairs = outside.flat_map(|outside| fault.victims.iter().map(move |v| (*v, outside)));
         pairs.collect()

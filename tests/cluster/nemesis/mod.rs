@@ -9,6 +9,7 @@ mod doors;
 mod faults;
 mod flood;
 mod follower;
+mod guarded;
 mod history;
 mod membership;
 mod operations;

@@ -35,6 +35,7 @@ pub enum Kind {
     LongPause,
     Clock,
     Cut,
+    Partial,
     OneWay,
     Slow,
     Lossy,
@@ -137,7 +138,9 @@ impl Kind {
             | Self::SlowSyncs
             | Self::HungSyncs
             | Self::FailingReads => Class::Process,
-            Self::Cut | Self::OneWay | Self::Slow | Self::Lossy | Self::Narrow => Class::Network,
+            Self::Cut | Self::Partial | Self::OneWay | Self::Slow | Self::Lossy | Self::Narrow => {
+                Class::Network
+            }
             Self::Wipe
             | Self::Restore
             | Self::Flip
@@ -175,7 +178,7 @@ impl Kind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     pub kind: Kind,
-    /// Places of nodes; of a `cut`, one of its sides.
+    /// Places of nodes; of a `cut`, one of its sides. In a `partial` cut, the first loses its links to the others.
     pub victims: Vec<usize>,
     /// For what is left to choose: a delay, a direction, a sign.
     pub rng: u64,
@@ -253,10 +256,10 @@ fn fault(kind: Kind, free: &mut Vec<usize>, rng: &mut StdRng) -> Fault {
         Kind::Join | Kind::Plugin => Vec::new(),
         Kind::KillAll | Kind::RollingRestart => (0..NODES).collect(),
         Kind::KillTwo | Kind::Outage => take(2),
-        Kind::Cut => {
+        Kind::Cut | Kind::Partial => {
             let mut all: Vec<usize> = (0..NODES).collect();
             all.shuffle(rng);
-            all.truncate(rng.random_range(1..=2));
+            all.truncate(rng.random_range(1..=2) + usize::from(kind == Kind::Partial));
             all
         }
         Kind::Slow | Kind::OneWay | Kind::Lossy => vec![rng.random_range(0..NODES)],

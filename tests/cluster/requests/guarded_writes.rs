@@ -5,11 +5,12 @@ use crate::plugins::scripts::{PATIENT, push};
 use crate::types::typed_answers::Key;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
+use std::time::UNIX_EPOCH;
 use tonic::Status;
 
 /// Enough for each node to be the first primary of some.
 const KEYS: usize = 12;
-const NEVER_BELOW_ZERO: &str = r#"export const validates = "stored";
+pub const NEVER_BELOW_ZERO: &str = r#"export const validates = "stored";
 export function validate(next) {
   if (next < 0) throw new Error("sold out");
 }"#;
@@ -167,6 +168,37 @@ async fn increment_counts_once_after_many_others_and_a_restart_and_no_reader_see
             "{line}: {printed}"
         );
     }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn repeat_with_an_automatic_id_counts_once_or_fails() {
+    let mut harness = Harness::of(3).await;
+    let create = format!("bucket create stock --type counter {PATIENT}");
+    harness.edit(&create).await;
+    let now_ms = UNIX_EPOCH.elapsed().expect("after 1970").as_millis();
+    let apply = async |harness: &Harness, name: &str| {
+        let line =
+            format!(r#"apply stock tea {{"increment":1}} --request-id auto:{now_ms}:{name}"#);
+        harness.run(1, &line).await
+    };
+    // Its first attempt never arrived.
+    apply(&harness, "first").await.expect("it is applied");
+    let again = apply(&harness, "first").await.expect("it is found");
+    assert_eq!(again[0]["replayed"], true);
+    let nodes = harness.nodes().await;
+    for number in 0..40 {
+        assert!(add(&nodes[0], "tea", 1, &format!("auto:{number}")).await);
+    }
+    restart_all(&mut harness).await;
+    until("the repeat is refused", async || {
+        let error = apply(&harness, "first")
+            .await
+            .expect_err("it would count twice");
+        error.contains("REQUEST_ID_FORGOTTEN")
+    })
+    .await;
+    assert_eq!(read(&harness.nodes().await, "stock", "tea").await, ["41"]);
     harness.end().await;
 }
 

@@ -1,6 +1,8 @@
 //! Write tokens: a write that is repeated with its token is stored at most once, over gRPC, over HTTP and by the Rust client.
 
-use crate::harness::{Harness, Node, converged, error_info, most_time, putting, texts, until};
+use crate::harness::{
+    Harness, Node, converged, error_info, most_time, putting, rejoin_binary, texts, until,
+};
 use crate::support::http_client::Http;
 use crate::support::shared;
 use bytes::Bytes;
@@ -345,6 +347,33 @@ async fn a_client_whose_clock_is_an_hour_ahead_repeats_a_broken_put() {
     harness.cluster.resume(2);
     let written = put.await.expect("it ends");
     written.expect("without a token, its outcome would be unknown");
+    assert_eq!(converged(&nodes, "notes", "k").await.siblings.len(), 1);
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn a_command_whose_connection_breaks_repeats_its_write_at_another_node() {
+    let harness = Harness::of(3).await;
+    let nodes = create_buckets(&harness).await;
+    let mut link = Link::open().await.expect("a link");
+    let address = harness.cluster.url(0).replace("http://", "");
+    link.lead_to(address.parse().expect("an address"));
+    harness.pause(2).await;
+    let put = tokio::process::Command::new(rejoin_binary())
+        .args(["--timeout", "10s", "--server"])
+        .arg(format!("http://{}", link.address()))
+        .args(["put", "notes", "k", "value", "--w", "3"])
+        .output();
+    let interrupt = async {
+        until("it waits for the third replica", async || {
+            !nodes[0].record("notes", "k").await.siblings.is_empty()
+        })
+        .await;
+        link.cut();
+        harness.cluster.resume(2);
+    };
+    let output = tokio::join!(put, interrupt).0.expect("it runs");
+    assert!(output.status.success(), "{output:?}");
     assert_eq!(converged(&nodes, "notes", "k").await.siblings.len(), 1);
     harness.end().await;
 }

@@ -18,6 +18,7 @@ from typing import Any, TypeVar, Unpack, cast, overload
 from grpc.aio import AioRpcError
 
 from rejoin import _batch, _changes, _pipeline
+from rejoin._automatic_ids import AUTOMATIC_IDS
 from rejoin._cluster import Cluster
 from rejoin._codecs import codec_for
 from rejoin._contexts import Contexts
@@ -45,7 +46,7 @@ from rejoin._options import (
 from rejoin._pipeline import Method, Reply
 from rejoin._request import ATTEMPTS_MAX, Send, backoff
 from rejoin._routing import Route
-from rejoin._saves import Base, automatic_request_id
+from rejoin._saves import Base
 from rejoin._tokens import AnyWrite
 from rejoin._values import (
     CONDITIONS,
@@ -275,7 +276,7 @@ class Bucket:
     def _apply_request(
         self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, fields: dict[str, Any]
     ) -> kv_pb2.ApplyRequest:
-        fields = fields | {"request_id": as_bytes(fields.get("request_id") or automatic_request_id())}
+        fields = fields | {"request_id": as_bytes(fields.get("request_id") or AUTOMATIC_IDS.make())}
         if fields.get("condition") != kv_pb2.CONDITION_IF_CONTEXT:
             fields.setdefault("context", b"")
         return kv_pb2.ApplyRequest(operation=as_document(operation), **self._addressed(key, fields))
@@ -288,6 +289,14 @@ class Bucket:
         return Applied._of(reply)
 
     async def _apply(self, request: kv_pb2.ApplyRequest, deadline: float) -> kv_pb2.ApplyResponse:
+        request.is_repeat = AUTOMATIC_IDS.is_repeat(request.request_id)
+        try:
+            return await self._send_operation(request, deadline)
+        except (UnknownOutcomeError, asyncio.CancelledError):
+            AUTOMATIC_IDS.doubt(request.request_id)
+            raise
+
+    async def _send_operation(self, request: kv_pb2.ApplyRequest, deadline: float) -> kv_pb2.ApplyResponse:
         unknown: UnknownOutcomeError | None = None
         for attempt in range(ATTEMPTS_MAX):
             description = await self._descriptions.get(self.name, deadline)
@@ -558,12 +567,15 @@ class Bucket:
         shared = request_fields(options, WriteOptions)
         timeout = options.get("timeout")
         requests = [self._apply_request(item.key, item.operation, shared | item_fields(item)) for item in operations]
+        for request in requests:
+            request.is_repeat = AUTOMATIC_IDS.is_repeat(request.request_id)
         results = await self._write_batch(_pipeline.APPLY, requests, self._on_applied, timeout)
         for index, result in enumerate(results):
             if isinstance(result, UnknownOutcomeError):
                 # Several items may share the error of their stream.
                 results[index] = own = UnknownOutcomeError(result.message, result.reason)
                 own.request_id = requests[index].request_id
+                AUTOMATIC_IDS.doubt(own.request_id)
         return results
 
     async def _write_batch(

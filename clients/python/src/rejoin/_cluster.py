@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from rejoin import _fork
+from rejoin._lanes import Lanes
 from rejoin._connection import Security
 from rejoin._errors import WRONG_CLUSTER, Effect, RejoinError, UnavailableError, is_answer
 from rejoin._liveness import Liveness
@@ -61,6 +62,7 @@ class Cluster:
         self.is_closed = False
         self.on_adoption: Callable[[], None] = lambda: None
         self.retries = RetryBudget()
+        self.lanes = Lanes()
         self.probe_time = WaitingTime()
         self._waiting_times = WaitingTimes()
         self._origin = Origin()

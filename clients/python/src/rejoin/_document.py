@@ -242,7 +242,9 @@ class Document(Generic[T]):
                 **options,
             )
         except RefusedError as error:
-            self._pending = None
+            # Until a reload, a new save could make the same changes a second time.
+            if error.reason != "REQUEST_ID_FORGOTTEN":
+                self._pending = None
             # A node of 0.5.0 does not know `defaults`, and takes those in `from` for a document that has been deleted.
             if save.defaults and error.reason == "OPERATION_REFUSED":
                 return await self._send(replace(save, defaults=None), options, omit_value=omit_value)

@@ -39,9 +39,9 @@ TICK_S = 0.1
 
 T = TypeVar("T")
 COPIES_HEADER = "rejoin-copies"
-# During every attempt after the first: how many earlier ones are in flight, or 0 for a write. Such an attempt shares no
-# stream, which a proxy keeps at the node that failed or is late.
-earlier_in_flight: ContextVar[int | None] = ContextVar("earlier_in_flight", default=None)
+LANE_HEADER = "rejoin-lane"
+# The further metadata of an attempt that shares no stream, because a proxy keeps that at a node that may be lost.
+lone_attempt: ContextVar[Headers | None] = ContextVar("lone_attempt", default=None)
 
 
 class MovedError(Exception):
@@ -85,14 +85,12 @@ class Node:
     @property
     def metadata(self) -> Headers:
         """What a call that starts now must carry."""
-        headers = self.metadata_for(self._origin.pinned)
-        # The node then holds back a large reply.
-        return (*headers, (COPIES_HEADER, str(copies))) if (copies := earlier_in_flight.get()) else headers
+        return (*self.metadata_for(self._origin.pinned), *(lone_attempt.get() or ()))
 
     @property
     def pipeline(self) -> Pipeline | None:
         """If the attempt that starts now may use it."""
-        return self.link.pipeline if earlier_in_flight.get() is None else None
+        return self.link.pipeline if lone_attempt.get() is None else None
 
     def metadata_for(self, origin: str) -> Headers:
         return (*self._authorization, (ORIGIN_HEADER, origin)) if origin else self._authorization

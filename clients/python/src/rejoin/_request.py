@@ -30,7 +30,7 @@ from rejoin._errors import (
     may_try_another_node,
 )
 from rejoin._link import Link
-from rejoin._node import CONNECT_S, MovedError, Node, earlier_in_flight
+from rejoin._node import CONNECT_S, COPIES_HEADER, LANE_HEADER, MovedError, Node, lone_attempt
 from rejoin._probe import CONNECTION_WAITS
 from rejoin._routing import Route
 from rejoin._waiting_time import WAIT_S_MIN, WaitingTime
@@ -87,6 +87,9 @@ class Request(Generic[T]):
         self._has_one_round = has_one_round
         self._is_first_round = True
         self._untried = nodes
+        self._has_one_address = len(nodes) == 1 and not has_one_round
+        # That of the latest attempt.
+        self._lane: int | None = None
         # The nodes that have an attempt in flight.
         self._asked: list[Node] = []
         self._attempts = 0
@@ -265,15 +268,20 @@ class Request(Generic[T]):
         if copies:
             # A copy that wins shows that a node was silent, not how long answers take.
             sent_at = None
-        announced = 0 if self._effect is Effect.WRITE else copies
+        # The node then holds back a large reply.
+        headers = [(COPIES_HEADER, str(copies))] if copies and self._effect is not Effect.WRITE else []
+        if self._has_one_address:
+            self._lane = self._cluster.lanes.choose(self._attempts == 1, self._lane)
+        if (lane := self._lane) is not None:
+            headers.append((LANE_HEADER, str(lane)))
         try:
-            outer = earlier_in_flight.set(announced if self._attempts > 1 else None)
+            outer = lone_attempt.set(tuple(headers) if headers or self._attempts > 1 else None)
             try:
                 reply = await self._send(node, left)
             except AioRpcError as error:
                 raise Failure.of_call(error).error(self._effect) from error
             finally:
-                earlier_in_flight.reset(outer)
+                lone_attempt.reset(outer)
         except RejoinError as error:
             # The silence of a connection that was replaced says nothing about the node.
             if link is node.link or is_answer(error):
@@ -285,6 +293,8 @@ class Request(Generic[T]):
             raise
         now = time.monotonic()
         node.liveness.on_answer(now)
+        if lane is not None:
+            self._cluster.lanes.on_success(lane, is_copy=copies > 0)
         if sent_at is not None:
             self._waiting.on_answer(now - sent_at, self._late_after(0))
         return reply

@@ -5,16 +5,11 @@ Invariant: a context is sent only with the documents that came with it.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from rejoin._automatic_ids import AUTOMATIC_IDS
 from rejoin.v1 import kv_pb2
-
-
-def automatic_request_id() -> bytes:
-    """With the prefix, its write needs no majority."""
-    return b"auto:" + os.urandom(16).hex().encode()
 
 
 @dataclass(frozen=True)
@@ -23,7 +18,7 @@ class Base:
 
     context: bytes
     documents: Sequence[bytes]
-    request_id: bytes = field(default_factory=automatic_request_id)
+    request_id: bytes = field(default_factory=AUTOMATIC_IDS.make)
     """That of the save from here, so that repeating it after an unknown outcome counts once."""
 
     @property

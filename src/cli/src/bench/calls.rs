@@ -7,13 +7,13 @@
 use super::library;
 use super::tally::{BenchReply, CallOutcome};
 use super::workload::{BenchOperation, INCREMENT, SCAN_ITEMS, Workload};
-use crate::apply::random_id;
 use crate::arguments::bench::CallStyle;
 use crate::connection::Connection;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{Stream, StreamExt as _, TryFutureExt as _};
+use rejoin_client::automatic_ids;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::{batch_apply_response, batch_get_response, batch_put_response};
 use std::collections::HashMap;
@@ -240,7 +240,7 @@ impl RequestItem {
             key: self.key,
             operation: Bytes::from_static(INCREMENT),
             // The client libraries send one too.
-            request_id: random_id(),
+            request_id: automatic_ids::make(),
             ..proto::ApplyRequest::default()
         }
     }

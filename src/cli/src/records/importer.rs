@@ -9,7 +9,6 @@
 use super::content::{PlainContent, ViewShape};
 use super::line::{ImportRecord, RecordExpiry, RecordValue};
 use super::rehearsal::{EarlierWrite, RehearsedWrites};
-use crate::apply::random_id;
 use crate::arguments::bucket::quorum_choice;
 use crate::arguments::data::{IfExists, ImportArgs};
 use crate::call_pool::CallPool;
@@ -18,6 +17,7 @@ use crate::lines::LineError;
 use crate::readable::count;
 use crate::retry::retrying;
 use bytes::Bytes;
+use rejoin_client::automatic_ids;
 use rejoin_core::causality::document;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::TTL_MS_MAX;
@@ -271,7 +271,7 @@ impl Importer<'_> {
                 }
             } else if !self.is_typed() {
                 // Without a condition, only this keeps a retry from adding the sibling twice.
-                request.request_id = random_id();
+                request.request_id = automatic_ids::make();
             }
             if self.is_typed() && self.changes_nothing(&request, found).await {
                 continue;
@@ -363,7 +363,7 @@ impl Importer<'_> {
             bucket: self.arguments.bucket.clone(),
             key: record.key.clone(),
             operation: operation.into(),
-            request_id: random_id(),
+            request_id: automatic_ids::make(),
             ttl_ms: self.put_request(&record.key, &record.values[0]).ttl_ms,
             omit_value: true,
             condition: condition.into(),

@@ -277,6 +277,8 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         match &outcome {
             Ok(applied) => self.warnings.extend_from_slice(&applied.warnings),
             Err(Error::UnknownOutcome { .. }) => {}
+            // Until a reload, a new save could make the same changes a second time.
+            Err(Error::Refused { reason, .. }) if reason == "REQUEST_ID_FORGOTTEN" => {}
             Err(Error::Refused { .. }) => self.pending = None,
             Err(_) => self.pending = earlier,
         }

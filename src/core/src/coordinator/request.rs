@@ -84,8 +84,10 @@ pub struct WriteTerms {
     pub condition: Option<WriteCondition>,
     /// Makes a repetition harmless. Empty: none.
     pub request_id: Bytes,
-    /// A client library has made the id up, so its application does not count on it. Such an id guards nothing.
+    /// A client library has made the id up, so its application does not count on it. Such an id does not guard its first write.
     pub is_id_automatic: bool,
+    /// It repeats a write with such an id, which may be stored. The id was made at this time of the client's clock.
+    pub repeats_since_ms: Option<u64>,
     /// The `from` of a save, whose `to` is the request's value: a document, or an array of siblings. Empty: none.
     pub base: Bytes,
     /// The `defaults` of a save: the paths in `to` that the writer's type has filled in. A repetition may lack them. Empty: none.
@@ -476,6 +478,8 @@ pub enum Rejection {
     /// The value of a put is not a state of the bucket's type, or the bucket's resolver cannot parse it.
     InvalidState,
     RequestIdReused,
+    /// An earlier write with this automatic id may be stored, without a receipt.
+    RequestIdForgotten,
     KeyFull,
     /// The bucket merges edits, and cannot tell what this write has changed.
     BaseRequired,

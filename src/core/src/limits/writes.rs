@@ -8,6 +8,8 @@ pub const REQUEST_ID_BYTES_MAX: usize = 128;
 pub const RECEIPTS_MAX: usize = 32;
 /// A write drops the receipts that are older than this, so that a quiet key does not carry them for ever.
 pub const RECEIPT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
+/// How far the clock of a client that makes up a request id is assumed to be ahead of the nodes' clocks, at most.
+pub const ID_CLOCK_AHEAD_MS_MAX: u64 = 2_000;
 /// Receipts that a shard also keeps in memory, because a hot key uses up its stored ones at once. With their answers, up to 7 MiB.
 pub const RECENT_RECEIPTS_MAX: usize = 16 * 1024;
 /// For how long a bucket keeps the request ids that applications choose, unless it says otherwise.
@@ -19,8 +21,8 @@ pub const REQUEST_IDS_KEPT_MS_MAX: u64 = 3_650 * REQUEST_IDS_KEPT_MS;
 pub const REMEMBERED_VIEW_BYTES_MAX: usize = 128;
 /// Marks in one stored version. A writer whose mark is dropped is replaced by a new one, which is always safe.
 pub const MARKS_MAX: usize = 8;
-/// Those of them that tell the lives of a typed key apart: two for keys that were created concurrently, and one for a life's first write.
-pub const LIFE_MARKS_MAX: usize = 3;
+/// Those of them that tell the lives of a typed key apart: a name and a first write for each of two concurrent creations, and one of a delete.
+pub const LIFE_MARKS_MAX: usize = 5;
 /// The writers that these leave room for: one for each of a key's usual coordinators.
 pub const WRITER_MARKS_MIN: usize = 3;
 /// Writes, or batches of operations, that wait for their turn at one key.

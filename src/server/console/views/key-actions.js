@@ -140,8 +140,9 @@ export function applyOperation({ bucket, key }, type, onDone) {
     /** @param {Record<string, string>} entered */
     async run(entered) {
       const attempt = JSON.stringify(entered);
-      if (!ids.has(attempt)) ids.set(attempt, base64OfText(`auto:${crypto.getRandomValues(new Uint32Array(4)).join()}`));
-      const request = { operation: base64OfText(entered.operation), request_id: ids.get(attempt) };
+      const is_repeat = ids.has(attempt);
+      if (!is_repeat) ids.set(attempt, base64OfText(`auto:${Date.now()}:${crypto.getRandomValues(new Uint32Array(4)).join()}`));
+      const request = { operation: base64OfText(entered.operation), request_id: ids.get(attempt), is_repeat };
       await call("Kv/Apply", { ...targetOf({ bucket, key: entered.key }), ...request });
       onDone(entered.key);
       return "The operation is applied.";

@@ -140,6 +140,7 @@ impl Message {
                 request_id: write.request_id().into(),
                 ttl_ms: write.ttl_ms,
                 omit_value: write.omits_value,
+                is_repeat: false,
             })),
             Verb::Delete | Verb::ForcedDelete => Self::Delete(with_options!(DeleteRequest {
                 force: write.verb == Verb::ForcedDelete,

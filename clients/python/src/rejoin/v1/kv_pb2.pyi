@@ -711,6 +711,7 @@ class ApplyRequest(_message.Message):
     WRITE_ZONES_FIELD_NUMBER: _builtins.int
     WRITE_TOKEN_FIELD_NUMBER: _builtins.int
     IS_SOLE_ATTEMPT_FIELD_NUMBER: _builtins.int
+    IS_REPEAT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     operation: _builtins.bytes
@@ -741,6 +742,10 @@ class ApplyRequest(_message.Message):
     write_zones: _builtins.int
     write_token: _builtins.bytes
     is_sole_attempt: _builtins.bool
+    is_repeat: _builtins.bool
+    """An earlier call with this `request_id` may be stored. It matters only for an id that a client has made up, which has the form
+    `auto:MILLISECONDS:UNIQUE`. The write then needs a majority, and fails with `REQUEST_ID_FORGOTTEN` if the key may have dropped the id.
+    """
     def __init__(
         self,
         *,
@@ -761,10 +766,11 @@ class ApplyRequest(_message.Message):
         write_zones: _builtins.int | None = ...,
         write_token: _builtins.bytes = ...,
         is_sole_attempt: _builtins.bool = ...,
+        is_repeat: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "is_sole_attempt", b"is_sole_attempt", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w", "write_token", b"write_token", "write_zones", b"write_zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "is_repeat", b"is_repeat", "is_sole_attempt", b"is_sole_attempt", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w", "write_token", b"write_token", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015

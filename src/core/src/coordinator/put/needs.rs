@@ -127,15 +127,20 @@ pub fn is_ordered(request: &PutRequest, bucket: &Properties) -> bool {
 }
 
 /// Whether the write depends on what is stored, and so succeeds only by a vote of the key's primaries (invariant 21).
-///
-/// The state of an exact bucket counts an operation once by itself.
 pub fn is_guarded(request: &PutRequest, bucket: &Properties) -> bool {
     let terms = &request.terms;
-    let is_exact = bucket.is_exact() && terms.kind == WriteKind::Operation;
-    let counts_on_id = !terms.request_id.is_empty() && !terms.is_id_automatic && !is_exact;
     let skips_validator = terms.is_forced && request.version.is_tombstone();
-    (terms.condition.is_some() || counts_on_id || (bucket.needs_previous() && !skips_validator))
+    let is_validated = bucket.needs_previous() && !skips_validator;
+    (terms.condition.is_some() || counts_on_id(request, bucket) || is_validated)
         && !bucket.previous_release.has_no_votes()
+}
+
+/// Whether only its request id keeps the write from counting twice. The state of an exact bucket does that by itself.
+pub fn counts_on_id(request: &PutRequest, bucket: &Properties) -> bool {
+    let terms = &request.terms;
+    let is_exact = bucket.is_exact() && terms.kind == WriteKind::Operation;
+    let is_first_attempt = terms.is_id_automatic && terms.repeats_since_ms.is_none();
+    !terms.request_id.is_empty() && !is_first_attempt && !is_exact
 }
 
 /// Whether the validator can judge a put or a delete only once its key has been read.

@@ -6,11 +6,17 @@
 //! Invariant: a request counts as stored only if a majority has it, or if replicating the local copy acknowledges it.
 
 use super::answers::FirstAnswer;
+use super::needs::counts_on_id;
+use crate::bucket::{BucketKind, Properties};
 use crate::causality::dot::{Actor, Dot, Incarnation};
 use crate::causality::object::Object;
 use crate::causality::trail::{Receipt, RequestTag};
+use crate::causality::version::Version;
 use crate::coordinator::request::{PutError, PutRequest, Rejection};
-use crate::limits::writes::RECENT_RECEIPTS_MAX;
+use crate::limits::edits::DOCUMENT_RECEIPTS_MAX;
+use crate::limits::writes::{
+    ID_CLOCK_AHEAD_MS_MAX, RECEIPT_AGE_MS_MAX, RECEIPTS_MAX, RECENT_RECEIPTS_MAX,
+};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The latest requests with an id that a shard has stored.
@@ -84,4 +90,33 @@ impl RecentReceipts {
             )),
         }
     }
+}
+
+/// Refuses the repeat of a write with an automatic id whose receipt the key may have dropped. Call it if none was found.
+pub(super) fn check_remembered(
+    request: &PutRequest,
+    bucket: &Properties,
+    object: &Object,
+) -> Result<(), PutError> {
+    let since = request.terms.repeats_since_ms;
+    let Some(made_at_ms) = since.filter(|_| counts_on_id(request, bucket)) else {
+        return Ok(());
+    };
+    let earliest_ms = made_at_ms.saturating_sub(ID_CLOCK_AHEAD_MS_MAX);
+    let room = match bucket.kind {
+        BucketKind::Edits(_) => DOCUMENT_RECEIPTS_MAX,
+        _ => RECEIPTS_MAX,
+    };
+    let may_have_dropped = |version: &Version| {
+        let receipts = version.receipts();
+        let is_crowded_out =
+            receipts.len() >= room && receipts.iter().all(|it| it.at_ms >= earliest_ms);
+        is_crowded_out || version.written_at_ms.saturating_sub(earliest_ms) > RECEIPT_AGE_MS_MAX
+    };
+    if object.versions().any(|(_, it)| may_have_dropped(it)) {
+        return Err(Rejection::RequestIdForgotten.error(
+            "this repeat was not stored, because the key no longer remembers whether the first attempt was; get the key or reload the document, and make the change again if it is missing",
+        ));
+    }
+    Ok(())
 }

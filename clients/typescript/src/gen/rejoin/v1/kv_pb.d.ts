@@ -722,6 +722,14 @@ export declare type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
    * @generated from field: bool is_sole_attempt = 33;
    */
   isSoleAttempt: boolean;
+
+  /**
+   * An earlier call with this `request_id` may be stored. It matters only for an id that a client has made up, which has the form
+   * `auto:MILLISECONDS:UNIQUE`. The write then needs a majority, and fails with `REQUEST_ID_FORGOTTEN` if the key may have dropped the id.
+   *
+   * @generated from field: bool is_repeat = 34;
+   */
+  isRepeat: boolean;
 };
 
 /**

@@ -11,6 +11,7 @@ use crate::causality::lives::LifeStep;
 use crate::causality::object::Object;
 use crate::coordinator::put::answers::FirstAnswer;
 use crate::coordinator::put::needs::WriteMethod;
+use crate::coordinator::put::receipts::check_remembered;
 use crate::coordinator::put::step::{ClientWrite, LocalCopy, PrimariesHeard};
 use crate::coordinator::request::{PutError, PutReply, PutRequest, Resolved};
 use crate::coordinator::unmerge::Unmerged;
@@ -141,12 +142,16 @@ impl WriteTurn {
         }
     }
 
-    /// Notes which writes were stored before, and refuses those that reuse another write's request id or token.
+    /// Notes which writes were stored before, and refuses those that reuse another write's request id or token, or that may have been stored.
     pub fn mark_repeats(&mut self, local: LocalCopy<'_>) -> Result<(), Halt> {
+        let bucket = Arc::clone(&self.guests.bucket);
         self.refuse_fresh(|write| {
             write.earlier = local.earlier_dot(write.request())?;
             let answer = |dot| local.first_answer(write.request(), dot);
             write.first_answer = write.earlier.and_then(answer);
+            if write.is_fresh() {
+                check_remembered(write.request(), &bucket, local.object)?;
+            }
             Ok(())
         })
     }
