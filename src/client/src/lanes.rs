@@ -13,13 +13,13 @@ const DETOUR_MAX: u32 = 100;
 const DETOUR_FROM: u32 = 30;
 
 #[derive(Debug, Default)]
-pub struct Lanes {
+pub struct BalancerLanes {
     /// That of the latest success.
     good: AtomicU32,
     detour: AtomicU32,
 }
 
-impl Lanes {
+impl BalancerLanes {
     /// `previous` is the lane of the request's last attempt.
     pub fn choose(&self, is_first: bool, previous: Option<u32>) -> Option<u32> {
         let shorten = |detour: u32| detour.checked_sub(1);
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn first_attempts_follow_the_copies_that_win_for_a_while() {
-        let lanes = Lanes::default();
+        let lanes = BalancerLanes::default();
         assert_eq!(lanes.choose(true, None), None);
         assert_eq!(lanes.choose(false, Some(0)), Some(1));
         (0..4).for_each(|_| lanes.on_success(1, true));

@@ -6,7 +6,7 @@
 //! that it was given lead to the same other one.
 
 use crate::error::Error;
-use crate::lanes::Lanes;
+use crate::lanes::BalancerLanes;
 use crate::lateness::WaitingTimes;
 use crate::node_channel::{NodeChannel, timed_out};
 use crate::node_health::DoubtCause;
@@ -35,7 +35,7 @@ const RING_WAIT: Duration = Duration::from_millis(250);
 pub struct Membership {
     pub nodes: Nodes,
     pub retries: RetryBudget,
-    pub lanes: Lanes,
+    pub lanes: BalancerLanes,
     pub times: WaitingTimes,
     /// The client's own.
     zone: Option<String>,
@@ -72,7 +72,7 @@ impl Membership {
         Self {
             nodes,
             retries: RetryBudget::default(),
-            lanes: Lanes::default(),
+            lanes: BalancerLanes::default(),
             times: WaitingTimes::default(),
             zone: None,
             seeds: Vec::new(),

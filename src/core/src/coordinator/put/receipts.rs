@@ -6,7 +6,6 @@
 //! Invariant: a request counts as stored only if a majority has it, or if replicating the local copy acknowledges it.
 
 use super::answers::FirstAnswer;
-use super::needs::counts_on_id;
 use crate::bucket::{BucketKind, Properties};
 use crate::causality::dot::{Actor, Dot, Incarnation};
 use crate::causality::object::Object;
@@ -98,8 +97,7 @@ pub(super) fn check_remembered(
     bucket: &Properties,
     object: &Object,
 ) -> Result<(), PutError> {
-    let since = request.terms.repeats_since_ms;
-    let Some(made_at_ms) = since.filter(|_| counts_on_id(request, bucket)) else {
+    let Some(made_at_ms) = request.terms.repeats_since_ms else {
         return Ok(());
     };
     let earliest_ms = made_at_ms.saturating_sub(ID_CLOCK_AHEAD_MS_MAX);

@@ -10,7 +10,7 @@ use crate::causality::dot::Dot;
 use crate::causality::lives::LifeStep;
 use crate::causality::object::Object;
 use crate::coordinator::put::answers::FirstAnswer;
-use crate::coordinator::put::needs::WriteMethod;
+use crate::coordinator::put::needs::{WriteMethod, counts_on_id};
 use crate::coordinator::put::receipts::check_remembered;
 use crate::coordinator::put::step::{ClientWrite, LocalCopy, PrimariesHeard};
 use crate::coordinator::request::{PutError, PutReply, PutRequest, Resolved};
@@ -149,7 +149,7 @@ impl WriteTurn {
             write.earlier = local.earlier_dot(write.request())?;
             let answer = |dot| local.first_answer(write.request(), dot);
             write.first_answer = write.earlier.and_then(answer);
-            if write.is_fresh() {
+            if write.is_fresh() && counts_on_id(write.request(), &bucket) {
                 check_remembered(write.request(), &bucket, local.object)?;
             }
             Ok(())
