@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -49,7 +50,8 @@ func TestARestoredDocumentRepeatsItsPendingSave(t *testing.T) {
 
 	first, repeated, next := <-saves, <-saves, <-saves
 	expect(t, `{"from":`+stored+`,"to":{"id":9007199254740993,"Size":2}}`)(string(first.Operation), nil)
-	repeated.OmitValue = false
+	expect(t, "false true")(fmt.Sprint(first.IsRepeat, repeated.IsRepeat), nil)
+	repeated.OmitValue, repeated.IsRepeat = false, false
 	expect(t, first.String())(repeated.String(), nil)
 	expect(t, `{"from":{"id":9007199254740993,"Size":2},"to":{"id":9007199254740993,"Size":3}}`)(string(next.Operation), nil)
 	expect(t, "0")(total(nodes, "Get"), nil)

@@ -17,9 +17,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from rejoin import _fork
-from rejoin._lanes import Lanes
 from rejoin._connection import Security
 from rejoin._errors import WRONG_CLUSTER, Effect, RejoinError, UnavailableError, is_answer
+from rejoin._lanes import Lanes
 from rejoin._liveness import Liveness
 from rejoin._node import Node
 from rejoin._origin import Origin
