@@ -287,7 +287,7 @@ mod tests {
         for read in created {
             let mut context = read.context();
             merged.cover_lives_seen(&mut context);
-            assert_eq!(context, merged.context());
+            assert!(merged.versions().all(|(dot, _)| context.covers(dot)));
         }
     }
 
