@@ -175,7 +175,7 @@ async fn log_out(doors: &Doors, key: &str) -> bool {
         let request = proto::DeleteRequest {
             bucket: COUNTS.to_owned(),
             key: key.clone().into(),
-            context: Some(login.context).filter(|_| login.view.is_some())?,
+            context: login.view.is_some().then_some(login.context)?,
             ..proto::DeleteRequest::default()
         };
         any_node(doors)?.connection.unary(request).await.ok()
