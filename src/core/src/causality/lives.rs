@@ -21,7 +21,7 @@ const KIND_SHIFT: u32 = 60;
 const LIFE: u64 = 2;
 /// The first write of the present life: the hash of its actor, and its counter.
 const FIRST_WRITE: u64 = 3;
-/// The lowest epoch of a mark for writes that a delete has seen, but its node has not. The lives that they began have ended. The lower
+/// The lowest epoch of a mark for writes that a delete has seen. The lives that they began have ended. The lower
 /// bits are those of the actor's mark as a first write.
 const DELETED_UP_TO: u64 = 1 << (KIND_SHIFT - 1);
 /// Stands in for the mark of a value that was stored without one.
@@ -91,8 +91,11 @@ impl Object {
     ) -> Vec<Dot> {
         let is_current = |version: &Version| !version.is_tombstone() && !self.has_ended(version);
         let mut versions = Vec::from_iter(self.versions());
-        versions.sort_by_cached_key(|(_, version)| !is_current(version));
+        // If not all marks fit, those of the oldest creation stay. Most callers have seen that one.
+        let since_ms = |version: &Version| version.trail.as_ref().map(|it| it.since_ms());
+        versions.sort_by_cached_key(|(_, version)| (!is_current(version), since_ms(version)));
         let mut marks = Vec::<Dot>::new();
+        let mut deleted = Vec::new();
         for (own, version) in &versions {
             let ends = step == LifeStep::End
                 && is_current(version)
@@ -102,6 +105,8 @@ impl Object {
                 life.counter = life.counter.saturating_add(ends.into());
                 raise(&mut marks, life);
             }
+            // A state that merges many creations may have room only for their first writes.
+            deleted.extend(of_kind(version, FIRST_WRITE).filter(|_| ends));
         }
         if marks.is_empty() && step != LifeStep::End {
             let actor = name(LIFE, |writer| dot.encode(writer));
@@ -120,19 +125,17 @@ impl Object {
         }
         for first in firsts {
             if !marks.contains(&first) {
-                let pairs = marks
-                    .iter()
-                    .filter(|it| is_of_kind(it, FIRST_WRITE))
-                    .count();
-                marks.insert(marks.len().min(2 * pairs + 1), first);
+                let known = marks.iter().filter(|it| is_of_kind(it, FIRST_WRITE));
+                marks.insert(1 + known.count(), first);
             }
         }
         let unknown = context
             .clock()
-            .filter(|(actor, count)| step == LifeStep::End && self.count_of(*actor) < *count)
-            .map(|(actor, counter)| deleted_up_to(first_write(Dot { actor, counter })));
+            .filter(|(actor, count)| step == LifeStep::End && self.count_of(*actor) < *count);
+        deleted.extend(unknown.map(|(actor, counter)| first_write(Dot { actor, counter })));
+        let deleted = deleted.into_iter().map(deleted_up_to);
         let earlier = versions.iter().flat_map(|(_, it)| it.marks()).copied();
-        for mark in unknown.chain(earlier.filter(is_deleted_up_to)) {
+        for mark in deleted.chain(earlier.filter(is_deleted_up_to)) {
             raise(&mut marks, mark);
         }
         marks.truncate(LIFE_MARKS_MAX);
@@ -279,15 +282,16 @@ mod tests {
     }
 
     #[test]
-    fn context_of_either_creation_covers_the_state_that_merges_both() {
-        let created = [1, 2].map(|node| after(&Object::default(), node, &[Begin]));
-        let mut both = created[0].clone();
-        both.sync(created[1].clone());
-        let merged = after(&both, 3, &[Continue, Continue]);
+    fn delete_of_any_of_four_creations_ends_the_state_that_merges_them() {
+        let created = [1, 2, 3, 4].map(|node| after(&Object::default(), node, &[Begin]));
+        let mut all = Object::default();
+        created.iter().for_each(|one| all.sync(one.clone()));
+        let merged = after(&all, 5, &[Continue, Continue]);
         for read in created {
             let mut context = read.context();
             merged.cover_lives_seen(&mut context);
             assert!(merged.versions().all(|(dot, _)| context.covers(dot)));
+            assert_eq!(left(after(&read, 6, &[End, Begin]), merged.clone()), ["6"]);
         }
     }
 

@@ -21,7 +21,7 @@ pub const REQUEST_IDS_KEPT_MS_MAX: u64 = 3_650 * REQUEST_IDS_KEPT_MS;
 pub const REMEMBERED_VIEW_BYTES_MAX: usize = 128;
 /// Marks in one stored version. A writer whose mark is dropped is replaced by a new one, which is always safe.
 pub const MARKS_MAX: usize = 8;
-/// Those of them that tell the lives of a typed key apart: a name and a first write for each of two concurrent creations, and one of a delete.
+/// Those of them that tell the lives of a typed key apart: its name, and the first writes of up to four concurrent creations.
 pub const LIFE_MARKS_MAX: usize = 5;
 /// The writers that these leave room for: one for each of a key's usual coordinators.
 pub const WRITER_MARKS_MIN: usize = 3;

@@ -138,7 +138,6 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let size_before = record.object.size_bytes();
         let receipts = covered_receipts(&record.object, &context);
         let ordinals = record.object.next_ordinals(order);
-        let typed = life.map(|step| (step, record.object.clone()));
         record.object.discard(&context);
         self.retirements.keep_out(place, key, record);
         if !keeps_expired {
@@ -179,8 +178,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             trail.receipts.truncate(DOCUMENT_RECEIPTS_MAX);
         }
         version.trail = trail.shared();
-        let lives = typed.map_or_else(Vec::new, |(step, before)| {
-            before.next_lives(step, dot, &context, version.written_at_ms)
+        let lives = life.map_or_else(Vec::new, |(step, read)| {
+            read.next_lives(step, dot, &context, version.written_at_ms)
         });
         version.note_lives(&lives, ordinals.len());
         version.note_ordinals(&ordinals);

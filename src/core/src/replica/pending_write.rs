@@ -40,8 +40,8 @@ pub struct PendingWrite {
     pub keeps_expired: bool,
     /// Set for a guarded write, which gets the next number in this order.
     pub order: Option<VoteOrder>,
-    /// Set in a bucket with a type.
-    pub life: Option<LifeStep>,
+    /// Set in a bucket with a type, with the object that the write was made from. A delete that has arrived since must still beat it.
+    pub life: Option<(LifeStep, Object)>,
 }
 
 /// A version that an unmerge stores (`causality::stand_in`).

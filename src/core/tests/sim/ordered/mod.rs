@@ -9,6 +9,7 @@ mod counter;
 mod increments;
 mod repeating;
 mod scripted;
+mod sessions;
 mod tokens;
 mod votes;
 

@@ -41,7 +41,7 @@ pub fn decide(
         let document = edits::current_document(&turn).await?;
         conditions::check(&mut turn, document.as_ref())?;
 
-        let life = turn.life_step();
+        let life = turn.life_step().map(|step| (step, turn.object.clone()));
         let mut proposal = match turn.method {
             WriteMethod::Value => values::put(&mut turn).await?,
             WriteMethod::Save => {
