@@ -7,6 +7,7 @@ use crate::support::http_client::Http;
 use crate::support::shared;
 use bytes::Bytes;
 use rejoin_client::Client;
+use rejoin_server::config::StorageEngine;
 use rejoin_testkit::proxy::Link;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, UNIX_EPOCH};
@@ -348,6 +349,40 @@ async fn a_client_whose_clock_is_an_hour_ahead_repeats_a_broken_put() {
     let written = put.await.expect("it ends");
     written.expect("without a token, its outcome would be unknown");
     assert_eq!(converged(&nodes, "notes", "k").await.siblings.len(), 1);
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn first_attempt_with_a_token_from_before_a_join_is_refused_at_once() {
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let node = harness.node(0).await;
+    node.create("notes", proto::Properties::default()).await;
+    let mut puts = Vec::new();
+    for key in (0..24).map(|number| format!("key-{number}")) {
+        puts.push(proto::PutRequest {
+            is_sole_attempt: true,
+            ..put_with_token(&node, &key).await
+        });
+    }
+    harness.restart(3).await;
+    node.settles_with(4).await;
+    node.reaches(3).await;
+    harness.all_agree().await;
+    let mut moved = 0;
+    for put in puts {
+        let owners = node
+            .preference("notes", &String::from_utf8_lossy(&put.key))
+            .await;
+        if owners.nodes[..3].iter().any(|it| it == "n4") {
+            let facts = refusal(&node, put, Code::Unavailable, "TOKEN_UNUSABLE").await;
+            assert_eq!(facts, ["", "not-stored"]);
+            moved += 1;
+        } else {
+            node.try_put(put).await.expect("its deciders are the same");
+        }
+    }
+    assert!((1..24).contains(&moved), "{moved}");
     harness.end().await;
 }
 

@@ -3,7 +3,7 @@
 //! `omit_value` is applied here, by the node that was asked, so it holds whichever node coordinates, and of whichever release.
 
 use super::fit::FitCheck;
-use super::save;
+use super::{save, write_token};
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
@@ -205,6 +205,7 @@ async fn store(
         let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
         return Err(status::invalid(Reason::NotDurable, error));
     }
+    write_token::check_owners(node, &request).map_err(status::of_put)?;
     let token = request.terms.token;
     let operated =
         (request.terms.kind == WriteKind::Operation).then(|| request.key.bucket().clone());
