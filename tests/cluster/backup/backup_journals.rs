@@ -1,10 +1,11 @@
 //! Incremental backups of buckets with a change feed: what they read, and that their chain holds what a full backup does.
 
-use crate::harness::{Harness, Node, putting, until};
+use crate::harness::{Harness, Node, getting, putting, until};
 use bytes::Bytes;
 use rejoin_cli::backup::block::Block;
 use rejoin_cli::backup::file::FileReader;
 use rejoin_core::limits::CLOCK_SKEW_MS_MAX;
+use rejoin_core::limits::writes::RECEIPTS_MAX;
 use rejoin_core::names::Key;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_server::config::StorageEngine;
@@ -166,6 +167,29 @@ async fn an_increment_has_the_new_request_ids_of_a_bucket_with_a_feed() {
         let keys = contents(&series.files).into_keys();
         assert_eq!(keys.filter(Key::is_receipt).count(), 4 * round);
     }
+    let restored = Harness::of(1).await;
+    let restore = format!("backup restore {} --n 1", series.files[2].display());
+    restored.run(0, &restore).await.expect("the restore");
+    let repeat = proto::PutRequest {
+        request_id: "round-3".into(),
+        ..putting("notes", "a", "value")
+    };
+    let node = restored.node(0).await;
+    // Its key no longer has the receipt.
+    for number in 0..RECEIPTS_MAX {
+        let other = proto::PutRequest {
+            request_id: format!("auto:{number}").into(),
+            context: node
+                .try_get(getting("notes", "a"))
+                .await
+                .expect("the get")
+                .context,
+            ..repeat.clone()
+        };
+        node.try_put(other).await.expect("the put");
+    }
+    assert!(node.try_put(repeat).await.expect("the repeat").replayed);
+    restored.end().await;
     series.harness.end().await;
 }
 
@@ -334,18 +358,23 @@ async fn reaped_keys_and_expired_merges_leave_the_chain_without_a_scan() {
     let mut series = Series::new(
         1,
         0,
-        "--n 1 --last-write-wins --merge-on-put true --retain 20s",
+        "--n 1 --last-write-wins --merge-on-put true --retain 20s --keep-request-ids 4s",
     )
     .await;
     let node = series.harness.node(0).await;
-    for key in ["merged", "merged", "before", "after"] {
+    let with_id = proto::PutRequest {
+        request_id: "soon forgotten".into(),
+        ..putting("notes", "before", "value")
+    };
+    node.try_put(with_id).await.expect("the put");
+    for key in ["merged", "merged", "after"] {
         put(&node, "notes", key).await;
     }
     for line in ["put notes expired value --ttl 5s", "delete notes before"] {
         series.harness.run(0, line).await.expect(line);
     }
     let full = series.extend(&[]).await;
-    assert_eq!(full["records"], 4);
+    assert_eq!(full["records"], 5);
     assert_ne!(full["merges"], 0);
     series
         .harness
@@ -371,7 +400,7 @@ async fn reaped_keys_and_expired_merges_leave_the_chain_without_a_scan() {
     }
     let made = series.check(&[]).await;
     assert_eq!(scanned(&made), 0);
-    assert_eq!(made["incremental"], json!({"unchanged": 0, "removed": 3}));
+    assert_eq!(made["incremental"], json!({"unchanged": 0, "removed": 4}));
     series.harness.end().await;
 }
 
