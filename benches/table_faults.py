@@ -22,8 +22,8 @@ from pages import Blocks, Row, table
 from plan import APPLICATIONS, Plan
 from programs import Programs
 
-WITH_TOKENS = "Rejoin with write tokens"
-OURS = ("Rejoin", WITH_TOKENS)
+WITH_TOKENS = "Rejoin"
+OURS = (WITH_TOKENS, "Rejoin without write tokens")
 STORES = (*OURS, "etcd", "MongoDB")
 KINDS = ("get", "put")
 # Only Rejoin gets these.
