@@ -194,6 +194,23 @@ async fn an_increment_has_the_new_request_ids_of_a_bucket_with_a_feed() {
 }
 
 #[tokio::test]
+async fn request_ids_of_documents_are_restored() {
+    let mut series = Series::new(1, 0, "--n 1 --edits").await;
+    let save = r#"apply notes ben {"to":{"a":1}} --request-id first"#;
+    series.harness.run(0, save).await.expect("the save");
+    assert_eq!(series.extend(&[]).await["records"], 2);
+    let restored = Harness::of(1).await;
+    let restore = format!("backup restore {} --n 1", series.files[0].display());
+    restored.run(0, &restore).await.expect("the restore");
+    assert_eq!(
+        restored.run(0, save).await.expect("the repeat")[0]["replayed"],
+        true
+    );
+    restored.end().await;
+    series.harness.end().await;
+}
+
+#[tokio::test]
 async fn an_increment_scans_neither_a_bucket_with_a_feed_nor_the_records_of_its_base() {
     let mut series = Series::new(1, 0, "--n 1").await;
     // They are stored before and after `notes`.

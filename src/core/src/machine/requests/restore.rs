@@ -53,7 +53,9 @@ impl Restores {
         let deadline = cx.deadline(timeout_ms);
         let all_fit = records.iter().all(fits_in_batch);
         let copies = Vec::from_iter(records.into_iter().map(|record| local_copy(cx, record)));
-        let misfit = copies.iter().find(|(key, copy)| {
+        // The record of a request id looks the same in every kind of bucket.
+        let mut of_clients = copies.iter().filter(|(key, _)| !key.is_receipt());
+        let misfit = of_clients.find(|(key, copy)| {
             cx.view.properties(key).is_some_and(|bucket| {
                 copy.object
                     .versions()
