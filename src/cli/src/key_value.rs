@@ -194,6 +194,9 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     let names = names_for(&reply.resolved, &[], &connection, format).await;
     let view = PutView::new(&reply, &names);
     format.print(&view);
+    if reply.replayed {
+        format.note("this change was saved before; nothing has changed");
+    }
     note_resolution(&view.resolved, format);
     if let Some(merged) = &view.merged {
         format.note(format_args!("stored: {merged}"));

@@ -183,7 +183,9 @@ pub fn automatic_request_id(unique: impl Display) -> Bytes {
 /// The time in an id of the form `auto:MILLISECONDS:UNIQUE`.
 pub fn made_at_ms(id: &[u8]) -> Option<u64> {
     let rest = str::from_utf8(id).ok()?.strip_prefix(AUTOMATIC_ID_PREFIX)?;
-    rest.split_once(':')?.0.parse().ok()
+    // An application's own `auto:17:cart` names no time.
+    let time = rest.split_once(':')?.0;
+    time.parse().ok().filter(|_| time.len() == 13)
 }
 
 /// A copy, so that it does not keep the buffer that it came in.
@@ -276,9 +278,6 @@ pub fn encode_put(key: &Key, reply: PutReply) -> proto::PutResponse {
 /// The reply to an operation on `key`.
 pub fn encode_apply(key: &Key, mut reply: PutReply) -> proto::ApplyResponse {
     let view = reply.view.take().map(encode_value);
-    if view.is_none() && reply.siblings == 0 {
-        reply.context.note_no_value();
-    }
     let changed = reply.changed.filter(|_| view.is_some());
     let put = encode_put(key, reply);
     proto::ApplyResponse {

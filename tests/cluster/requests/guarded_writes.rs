@@ -199,6 +199,18 @@ async fn repeat_with_an_automatic_id_counts_once_or_fails() {
     })
     .await;
     assert_eq!(read(&harness.nodes().await, "stock", "tea").await, ["41"]);
+
+    // A key that has been deleted in the last hour may have left no trace.
+    let absent = Key::at(&harness, 0, "stock");
+    for (age_ms, status) in [(3_600_000, 409), (0, 200)] {
+        let made_ms = UNIX_EPOCH.elapsed().expect("after 1970").as_millis() - age_ms;
+        let id = format!("auto:{made_ms}:late");
+        let headers = [("idempotency-key", id.as_str())];
+        let answer = absent
+            .send("PATCH", "", &headers, r#"{"increment":5}"#)
+            .await;
+        assert_eq!(answer.status, status, "{age_ms}");
+    }
     harness.end().await;
 }
 

@@ -89,6 +89,8 @@ pub async fn apply(
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
         request_id: headers::request_id(&asked)?,
+        // An id of the kind that this matters for comes from the error of a client or a command.
+        is_repeat: true,
         ttl_ms: query.ttl_ms()?,
         omit_value: is_minimal,
         write_token: write_token::of(&asked)?,

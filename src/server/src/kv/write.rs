@@ -73,6 +73,10 @@ pub async fn apply(
     if omit_value && !is_save {
         omit_view(&mut reply);
     }
+    // The context of a save is that of its writer's document, even if the key has been deleted since.
+    if !is_save && reply.view.is_none() && reply.siblings == 0 {
+        reply.context.note_no_value();
+    }
     Ok(proto::ApplyResponse {
         is_save,
         // Also for the replay on a key that has been deleted since, which has no view.

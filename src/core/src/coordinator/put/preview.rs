@@ -95,6 +95,7 @@ impl PutPreview {
             }
             PutStep::ReadLocal => {
                 let local = LocalCopy {
+                    horizon_ms: 0,
                     kept: &[],
                     retained: &[],
                     object: &self.object,

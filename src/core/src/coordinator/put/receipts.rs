@@ -92,10 +92,13 @@ impl RecentReceipts {
 }
 
 /// Refuses the repeat of a write with an automatic id whose receipt the key may have dropped. Call it if none was found.
+///
+/// A tombstone that was written until `removable_until_ms` may be gone, with its receipts.
 pub(super) fn check_remembered(
     request: &PutRequest,
     bucket: &Properties,
     object: &Object,
+    removable_until_ms: u64,
 ) -> Result<(), PutError> {
     let Some(made_at_ms) = request.terms.repeats_since_ms else {
         return Ok(());
@@ -111,7 +114,18 @@ pub(super) fn check_remembered(
             receipts.len() >= room && receipts.iter().all(|it| it.at_ms >= earliest_ms);
         is_crowded_out || version.written_at_ms.saturating_sub(earliest_ms) > RECEIPT_AGE_MS_MAX
     };
-    if object.versions().any(|(_, it)| may_have_dropped(it)) {
+    let is_from_before = |version: &Version| {
+        let since_ms = version.trail.as_ref().map_or(0, |trail| trail.since_ms());
+        version.written_at_ms < earliest_ms
+            || version.receipts().iter().any(|it| it.at_ms < earliest_ms)
+            || (bucket.is_typed() && !version.is_tombstone() && since_ms < earliest_ms)
+    };
+    // A save that has started from a document fails by itself if that is gone.
+    let creates_key = request.terms.base.is_empty() || request.context.saw_no_value;
+    let may_have_been_removed = creates_key
+        && earliest_ms <= removable_until_ms
+        && !object.versions().any(|(_, it)| is_from_before(it));
+    if may_have_been_removed || object.versions().any(|(_, it)| may_have_dropped(it)) {
         return Err(Rejection::RequestIdForgotten.error(
             "this repeat was not stored, because the key no longer remembers whether the first attempt was; get the key or reload the document, and make the change again if it is missing",
         ));

@@ -88,6 +88,8 @@ pub struct LocalCopy<'a> {
     pub recent: &'a RecentReceipts,
     pub backings: &'a Backings,
     pub now: Now,
+    /// For how long a tombstone stays at least.
+    pub horizon_ms: u64,
 }
 
 impl LocalCopy<'_> {

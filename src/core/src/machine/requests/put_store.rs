@@ -88,6 +88,7 @@ pub fn read_local(
         recent,
         backings: &cx.backings,
         now: cx.now,
+        horizon_ms: cx.view.settings().tombstone_horizon_ms,
     };
     Ok(put.driver.on_local(local, dot))
 }

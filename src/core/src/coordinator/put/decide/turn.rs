@@ -150,7 +150,8 @@ impl WriteTurn {
             let answer = |dot| local.first_answer(write.request(), dot);
             write.first_answer = write.earlier.and_then(answer);
             if write.is_fresh() && counts_on_id(write.request(), &bucket) {
-                check_remembered(write.request(), &bucket, local.object)?;
+                let until_ms = local.now.wall_ms.saturating_sub(local.horizon_ms);
+                check_remembered(write.request(), &bucket, local.object, until_ms)?;
             }
             Ok(())
         })
