@@ -1,6 +1,6 @@
 //! A client's write that one node passes on to another, and the outcome that comes back.
 
-use super::{Decoded, PeerDecodeError, decode_key, encode_key};
+use super::parts::{Decoded, PeerDecodeError, decode_key, encode_key};
 use crate::key_value::{
     decode_condition, decode_request_id, decode_save_part, decode_token, encode_condition,
 };

@@ -3,56 +3,32 @@
 //! Objects, versions and contexts travel in the core's canonical bytes.
 
 mod forward;
+mod parts;
 
-use crate::fingerprints::{RepairDecodeError, encode_fingerprints};
-use crate::key_value::RequestDecodeError;
+pub use parts::PeerDecodeError;
+
+use crate::fingerprints::encode_fingerprints;
 use crate::objects::{decode_object, decode_replaced};
 use crate::proto::peer as proto;
 use crate::scan_query::{self, decode_standing, encode_standing};
 use crate::{feed_query, keys, put_error, repair};
 use forward::{decode_forward, decode_forward_reply, encode_forward, encode_stored};
+use parts::{Decoded, decode_key, encode_key};
 use proto::envelope::Body;
 use rejoin_core::bucket::Ack;
-use rejoin_core::causality::context::ContextError;
 use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::codec::DecodeError;
 use rejoin_core::coordinator::put::tokens::offer::{Offer, OfferRefusal};
 use rejoin_core::coordinator::put::votes::exchange::{VoteAnswer, VoteRequest};
 use rejoin_core::coordinator::replica_slot::Standing;
-use rejoin_core::coordinator::request::TtlError;
 use rejoin_core::health::Health;
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
-use rejoin_core::names::{BucketName, Key, NameError, NodeId, RequestId};
+use rejoin_core::names::{BucketName, Key, NodeId, RequestId};
 use rejoin_core::owned_bytes::OwnedBytes;
 use rejoin_core::replica::change_journal::topic::FeedTopic;
 use rejoin_core::replica::key_range::Listed;
 use rejoin_core::replica::record::MergeLogEntry;
-
-/// Why a peer's message was not believed. It is dropped; the request runs into its deadline.
-#[derive(Debug, thiserror::Error)]
-pub enum PeerDecodeError {
-    #[error("a message lacks its {0}")]
-    Missing(&'static str),
-    #[error("a message has too many {0}")]
-    TooMany(&'static str),
-    #[error("a name in a message was refused: {0}")]
-    Name(#[from] NameError),
-    #[error("an object in a message {0}")]
-    Bytes(#[from] DecodeError),
-    #[error("a put in a message was refused: {0}")]
-    Ttl(#[from] TtlError),
-    #[error("a write in a message was refused: {0}")]
-    Terms(#[from] RequestDecodeError),
-    #[error("a listing in a message was refused: {0}")]
-    KeyRange(#[from] keys::KeyRangeDecodeError),
-    #[error("a comparison {0}")]
-    Repair(#[from] RepairDecodeError),
-    #[error("a context in a message was refused: {0}")]
-    Context(#[from] ContextError),
-}
-
-type Decoded<T> = Result<T, PeerDecodeError>;
 
 /// One message as it travels.
 pub fn encode(message: &Message) -> proto::Envelope {
@@ -337,18 +313,6 @@ fn decode_list_reply(request_id: RequestId, mut reply: proto::ListReply) -> Deco
         outcome,
         standing,
     })
-}
-
-fn encode_key(key: &Key) -> proto::Key {
-    proto::Key {
-        bucket: key.bucket().as_str().to_owned(),
-        key: key.bytes().clone(),
-    }
-}
-
-fn decode_key(key: Option<proto::Key>) -> Decoded<Key> {
-    let key = key.ok_or(PeerDecodeError::Missing("key"))?;
-    Ok(Key::new(BucketName::stored(&key.bucket)?, key.key)?)
 }
 
 fn encode_home(home: &Option<NodeId>) -> String {
