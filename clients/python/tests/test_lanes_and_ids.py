@@ -4,7 +4,7 @@ from rejoin._automatic_ids import AutomaticIds
 from rejoin._lanes import Lanes
 
 
-def test_first_attempts_follow_the_copies_that_win_for_a_while():
+def test_first_attempts_follow_the_copies_that_win_for_a_while() -> None:
     lanes = Lanes()
     assert [lanes.choose(True, None), lanes.choose(False, None), lanes.choose(False, 0)] == [None, 0, 1]
     for _ in range(4):
@@ -12,7 +12,7 @@ def test_first_attempts_follow_the_copies_that_win_for_a_while():
     assert [lanes.choose(True, None) for _ in range(11)] == [1] * 10 + [None]
 
 
-def test_an_id_stays_in_doubt_however_many_follow():
+def test_an_id_stays_in_doubt_however_many_follow() -> None:
     ids = AutomaticIds()
     first = ids.make()
     assert not ids.is_repeat(first)
