@@ -21,6 +21,7 @@ pub fn run(bytes: &[u8]) {
     let from = Vec::from_iter(Json::parse(from));
     let to = Json::parse(to).ok();
     let edit = || DocumentEdit {
+        siblings: &[],
         from: &from,
         to: to.as_ref(),
     };
@@ -29,6 +30,7 @@ pub fn run(bytes: &[u8]) {
         Document::default(),
         1,
         DocumentEdit {
+            siblings: &[],
             from: &[],
             to: from.first(),
         },
@@ -56,7 +58,17 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let from = [Json::parse(FROM.as_bytes()).expect("JSON")];
     let to = Json::parse(TO.as_bytes()).expect("JSON");
     let save = |document, actor, from, to| {
-        saved(document, actor, DocumentEdit { from, to }, &layout).expect("a save")
+        saved(
+            document,
+            actor,
+            DocumentEdit {
+                siblings: &[],
+                from,
+                to,
+            },
+            &layout,
+        )
+        .expect("a save")
     };
     let created = save(Document::default(), 1, &[], from.first());
     let edited = save(created.clone(), 2, &from, Some(&to));
@@ -80,6 +92,7 @@ fn saved<'a>(
     edit: DocumentEdit<'_, 'a>,
     layout: &Layout,
 ) -> Option<Document<'a>> {
+    document.renew(layout);
     let seen = document.clock().clone();
     let dot = SaveDot {
         actor: SaveActor(actor, 1),

@@ -25,10 +25,12 @@ function blindRemovals(site, isThreeWay) {
 /** @type {(site: Site | undefined, tokens: Token[]) => string | undefined} */
 function calledLatest(site, tokens) {
   const imports = tokens.slice(0, tokens.findIndex(({ kind, text }) => kind === "string" && text === "rejoin") + 1);
-  if (!usesRule(tokens, "latest") || !imports.some(({ text }) => text === "latest" || text === "*")) return undefined;
-  const isCalled = (/** @type {Site} */ { rule }) => /(?<![.\w])latest\s*[(),]/.test(String(rule.own));
-  if (site?.hasLatest() && !site.ownSites().some(isCalled)) return undefined;
-  return "`latest` keeps the siblings if a function of your own calls it; give it directly to `record`, `each` or `byId`, and export that rule";
+  const name = ["latest", "whole"].find((name) => {
+    if (!usesRule(tokens, name) || !imports.some(({ text }) => text === name || text === "*")) return false;
+    const isCalled = (/** @type {Site} */ { rule }) => new RegExp(`(?<![.\\w])${name}\\s*[(),]`).test(String(rule.own));
+    return !site?.hasLatest() || site.ownSites().some(isCalled);
+  });
+  return name && `\`${name}\` keeps the siblings if a function of your own calls it; give it directly to \`record\`, \`each\` or \`byId\`, and export that rule`;
 }
 
 /**

@@ -52,7 +52,7 @@ export class Site {
 
   /** @returns {boolean} Whether only a bucket that merges edits takes this rule. */
   hasLatest() {
-    return this.rule.layout === "latest" || Boolean(this.inner?.hasLatest()) || this.fields.some(([, field]) => field.hasLatest());
+    return takesLatest(this.rule) || Boolean(this.inner?.hasLatest()) || this.fields.some(([, field]) => field.hasLatest());
   }
 
   /** @returns {unknown} The extra `fields` (docs/plugin-contract.md). */
@@ -94,7 +94,7 @@ export class Site {
   stateShape(vocabulary, id) {
     const { rule, inner, seen, path } = this;
     if (rule.kind === "same" || rule.kind === "edited") {
-      const cause = rule.layout === "latest" ? "`latest`" : rule.kind === "same" ? "no rule, or `same`" : "`edited`";
+      const cause = takesLatest(rule) ? `\`${rule.layout}\`` : rule.kind === "same" ? "no rule, or `same`" : "`edited`";
       throw `a data type must merge all its states, but ${path || "the state"} has ${cause}; give it a rule such as \`max\`, \`union\` or \`newest\``;
     }
     if (rule.kind === "own") this.requireExample();
@@ -111,4 +111,9 @@ export class Site {
     if (this.seen.length) return;
     throw `the function for ${this.path} is your own, so the check needs values for it; write \`export const examples = […]\` with two whole values that have ${this.path}`;
   }
+}
+
+/** @type {(rule: Definition) => boolean} */
+function takesLatest({ layout }) {
+  return layout === "latest" || layout === "whole";
 }

@@ -27,7 +27,7 @@ import { anyInstant, inSeconds, instant, isRecent, RECENT_SECONDS_MIN, sortable 
  * @property {"extreme" | "time" | "steps" | "union" | "newest" | "same" | "edited" | "record" | "byId" | "own"} kind
  * @property {(a: any, b: any, ancestor: any, call: MergeCall) => any} join Only that of `edited` gets null and undefined.
  * @property {boolean} [keepsScalars] Whether `join` accepts any scalar that is given twice, and returns it.
- * @property {"auto" | "latest" | "set" | "each"} [layout] For a bucket that merges edits, where most rules make a single value.
+ * @property {"auto" | "latest" | "whole" | "set" | "each"} [layout] For a bucket that merges edits, where most rules make a single value.
  * @property {Function} [own]
  * @property {unknown[]} [steps]
  * @property {string} [field] The time of `newest`, or the id of `byId`.
@@ -80,8 +80,11 @@ export const union = rule({
 /** The value, if both are equal. Otherwise the siblings stay. */
 export const same = equality(() => "`same` keeps both");
 
-/** The value of the later save, in a bucket that merges edits. The node picks it, so as a function this is like `same`. */
-export const latest = equality(() => "`latest` cannot tell which was saved later; only a bucket with `--edits` can, and not inside a function of your own", "latest");
+/** The value of the later save, in a bucket that merges edits, unless both are arrays. The node picks it, so as a function this is like `same`. */
+export const latest = equality((value) => (Array.isArray(value) ? "`latest` does not choose between arrays; use `union`, `byId` or `whole`" : needsEdits("latest")), "latest");
+
+/** The same for a value that changes as a whole, even if it is an object or an array. */
+export const whole = equality(() => needsEdits("whole"), "whole");
 
 /** The side that changed the value since the ancestor. Two different changes keep the siblings. */
 export const edited = rule({ kind: "edited", layout: "auto", join: joinEdited });
@@ -275,6 +278,11 @@ function extremeTime(name, sign) {
 /** @type {(advice: (value: unknown) => string, layout?: Definition["layout"]) => Rule} */
 function equality(advice, layout) {
   return rule({ kind: "same", layout, keepsScalars: true, join: (a, b) => (isEqual(a, b) ? a : refuse(`is ${both(a, b)}, and ${advice(a)}`)) });
+}
+
+/** @type {(name: string) => string} */
+function needsEdits(name) {
+  return `\`${name}\` cannot tell which was saved later; only a bucket with \`--edits\` can, and not inside a function of your own`;
 }
 
 /** @type {Definition["join"]} */

@@ -73,7 +73,7 @@ export class VariantMerge {
     if (texts.length === 1) return inexact ? undefined : first;
     const { kind, inner = rule, field = "" } = rule;
     const agree = (/** @type {(value: any) => unknown} */ names) => new Set(values.map((value) => native.write(names(value)))).size === 1;
-    if ((kind === "record" || rule.layout === "auto") && values.every(isObject) && agree(Object.keys)) {
+    if ((kind === "record" || rule.layout === "auto" || rule.layout === "latest") && values.every(isObject) && agree(Object.keys)) {
       for (const name of Object.keys(first)) {
         const within = /** @type {Shape} */ (part(shape.fields, name) ?? shape.rest ?? ANY);
         const merged = this.member(rule.fields?.get(name) ?? inner, within, values, name, () => `.${name.slice(0, 40)}`);

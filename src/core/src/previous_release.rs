@@ -39,6 +39,11 @@ impl PreviousRelease {
         self.is_present
     }
 
+    /// Whether documents keep the first format of stamps, without moves and choices, and no layout may say `whole`.
+    pub fn reads_first_stamps(self) -> bool {
+        self.is_present
+    }
+
     /// Whether buckets have only the properties that such a node knows, and write tokens only if they ask for them.
     pub fn reads_no_tagged_rows(self) -> bool {
         self.is_present

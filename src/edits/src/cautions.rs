@@ -177,11 +177,14 @@ impl<'s> Search<'s> {
     fn rivalry(&self, node: &FieldNode, layout: &Layout) -> Option<CautionKind> {
         let own = &find(&node.values, self.dot)?.content;
         match own {
-            FieldValue::Whole(Json::Array(_)) => (matches!(layout, Layout::Auto | Layout::Latest)
+            FieldValue::Whole(_) if *layout == Layout::Whole && self.has_other_rival(node) => {
+                Some(CautionKind::RivalValue)
+            }
+            FieldValue::Whole(Json::Array(_)) => (layout.is_undeclared()
                 && self.has_other_rival(node))
             .then_some(CautionKind::WholeArray),
             FieldValue::Whole(Json::Scalar(_))
-                if *layout == Layout::Latest && self.has_other_rival(node) =>
+                if layout.takes_latest() && self.has_other_rival(node) =>
             {
                 Some(CautionKind::RivalValue)
             }
@@ -203,7 +206,7 @@ impl fmt::Display for Caution {
         match self.kind {
             CautionKind::WholeArray => write!(
                 f,
-                "another save has changed the array {path:.200} too, and it counts as one value, so an added member can be lost or a removed one come back; declare it with `union` or `byId` in the bucket's rule"
+                "another save has changed the array {path:.200} too, and it counts as one value, so the two changes do not merge; declare it with `union` or `byId` in the bucket's rule"
             ),
             CautionKind::ReplacedList => write!(
                 f,
@@ -241,7 +244,7 @@ impl fmt::Display for Caution {
 }
 
 fn repeating_set(value: &Json, layout: &Layout) -> Option<String> {
-    if matches!(layout, Layout::Auto | Layout::Latest) {
+    if layout.is_undeclared() {
         return None;
     }
     let members = layout.split()?.members(value)?;

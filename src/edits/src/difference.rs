@@ -5,10 +5,12 @@
 //! Invariant: where the two documents are equal, nothing is noted.
 
 use crate::layout::{Layout, Members, Name, Split, is_blank_id};
-use crate::node::{Addition, FieldNode, FieldValue, Intent, Stamp, insert};
+use crate::node::{Addition, FieldNode, FieldValue, Intent, MemberMove, Stamp, insert};
+use crate::order;
 use crate::resplit;
 use crate::seen::{SaveDot, SeenSaves};
 use rejoin_json::Json;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -19,6 +21,8 @@ pub struct DocumentEdit<'e, 'a> {
     pub from: &'e [Json<'a>],
     /// None deletes the document.
     pub to: Option<&'e Json<'a>>,
+    /// What a reader gets now, if the rule leaves a field undecided. Otherwise it is empty.
+    pub siblings: &'e [Json<'a>],
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -37,6 +41,10 @@ pub enum DocumentError {
         "the bucket's rule has changed how {path:.200} is merged, and another save has changed it since you read it"
     )]
     Resplit { path: String },
+    #[error(
+        "{path:.200} has concurrent values that no rule decides, and this save would replace one that its `from` lacks"
+    )]
+    Undecided { path: String },
 }
 
 pub struct SaveDifference<'s> {
@@ -46,6 +54,8 @@ pub struct SaveDifference<'s> {
     /// The writer has seen exactly the saves that the document has.
     pub is_current: bool,
     pub has_rule_changed: bool,
+    /// Set once a member has been moved, which leaves no intent.
+    pub has_moved: Cell<bool>,
 }
 
 /// Where a value stands in its container.
@@ -189,17 +199,9 @@ impl SaveDifference<'_> {
         let (old_names, mut froms) = distinct(old);
         let new_names = Vec::from_iter(new.iter().map(|(name, _)| name));
         node.place(&old_names);
-        if position.layout.split() != Some(Split::Fields) {
-            node.append(&new_names);
-        }
         let mut indices = node.place(&new_names);
-        if position.layout.split() != Some(Split::Fields)
-            && !indices.is_sorted()
-            && (self.is_current
-                || has_moved(&old[0], new)
-                || indices.iter().any(|index| is_trace(&node.children[*index])))
-        {
-            node.reorder(&mut indices);
+        if position.layout.split() != Some(Split::Fields) {
+            self.apply_order(node, &mut indices, &order::moved_members(&old[0], new));
         }
         let mut tos = vec![None; node.children.len()];
         for (index, (_, value)) in indices.into_iter().zip(new) {
@@ -236,6 +238,20 @@ impl SaveDifference<'_> {
                 .map_err(|error| error.within(&child.name))?;
         }
         Ok(has_added)
+    }
+
+    fn apply_order(&self, list: &mut FieldNode, indices: &mut [usize], moved: &[bool]) {
+        order::follow_save(list, indices, moved, self.seen);
+        if self.is_current && !indices.is_sorted() {
+            list.reorder(indices);
+        }
+        for (index, _) in indices.iter().zip(moved).filter(|(_, moved)| **moved) {
+            list.children[*index].moved = Some(MemberMove {
+                at_ms: self.at_ms,
+                dot: self.dot,
+            });
+            self.has_moved.set(true);
+        }
     }
 
     fn add<'a>(
@@ -341,16 +357,4 @@ fn check_id(list: &Layout, name: &str) -> Result<(), DocumentError> {
         }),
         _ => Ok(()),
     }
-}
-
-/// A member that only a deferred save remembers. If it is added back, its old position must not count.
-fn is_trace(member: &FieldNode) -> bool {
-    member.additions.is_empty() && !member.intents.is_empty()
-}
-
-fn has_moved(old: &Members, new: &Members) -> bool {
-    let before = BTreeMap::from_iter(old.iter().map(|(name, _)| &name[..]).zip(0..));
-    !new.iter()
-        .filter_map(|(name, _)| before.get(&name[..]))
-        .is_sorted()
 }

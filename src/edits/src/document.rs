@@ -3,24 +3,29 @@
 //! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
 
 use crate::cautions::{Caution, Cautions};
+use crate::choices;
 use crate::defaults::{self, SuppliedField};
 use crate::deferral::{Deferral, carry_out};
 use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
-use crate::encoding::{self, Damaged, StoredDocument};
+use crate::encoding::{self, Damaged, StampsHeader, StoredDocument};
 use crate::hidden::has_hidden_change;
+use crate::join::join;
 use crate::layout::Layout;
 use crate::node::{
     Addition, FieldNode, FieldValue, GROUND, Stamp, dots, find, has, insert, supports,
 };
 use crate::resplit;
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
+use crate::undecided::overlooked;
 use crate::view::View;
 use rejoin_json::Json;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The default has had no save.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Document<'a> {
+    header: StampsHeader,
     clock: SeenSaves,
     deferred: BTreeMap<SaveDot, Deferral>,
     root: FieldNode<'a>,
@@ -44,7 +49,7 @@ pub struct Saved {
     pub voided: Vec<String>,
     /// A value is gone that no writer has chosen to replace: one of its own, or one inside what it has removed.
     pub has_dropped_unseen: bool,
-    /// The most concurrent additions or values in a field that it has written; 0 if it only removes.
+    /// The most concurrent additions or values in a field that it has written or moved; 0 if it only removes.
     pub crowd: usize,
     pub cautions: Vec<Caution>,
     /// It adds or sets something that the document has already, or removes something that stays.
@@ -54,31 +59,80 @@ pub struct Saved {
 impl<'a> Document<'a> {
     /// Reads what `store` has made.
     pub fn load(value: Option<&'a [u8]>, stamps: &'a [u8]) -> Result<Self, Damaged> {
-        let (clock, deferred, root) = encoding::decode(value, stamps)?;
+        let (header, clock, deferred, root) = encoding::decode(value, stamps)?;
         Ok(Self {
+            header,
             clock,
             deferred,
             root,
         })
     }
 
-    /// The plain JSON with each field's latest value, and the stamps. A document that is too long goes into the stamps.
+    /// From now on it is stored in the current format, and not in that of 0.5.0. It goes on showing what it does.
+    pub fn renew(&mut self, layout: &Layout) {
+        if !self.header.is_renewed {
+            self.set_earlier_arrays_aside(layout);
+            self.header.is_renewed = true;
+        }
+    }
+
+    /// Names the rule under which it is read or saved, and forgets the choices of any other. None forgets all, and keeps no new ones.
+    pub fn follow_rule(&mut self, rule: Option<u64>) {
+        if self.header.rule.is_some() && self.header.rule != rule {
+            self.root.visit_mut(&mut |node| node.choice = None);
+        }
+        self.header.rule = rule;
+    }
+
+    /// The plain JSON with each field's chosen or latest value, and the stamps. A document that is too long goes into the stamps.
     pub fn store(&mut self, layout: &Layout, value_bytes_max: usize) -> StoredDocument {
+        self.store_shown(&[], layout, value_bytes_max)
+    }
+
+    /// The same, with the rule's choices. `shown` is what a reader has got of this very document: one value, or siblings.
+    pub fn store_shown(
+        &mut self,
+        shown: &[Json<'a>],
+        layout: &Layout,
+        value_bytes_max: usize,
+    ) -> StoredDocument {
         self.root.open_concurrent(layout);
+        let is_renewed = self.header.is_renewed;
+        let keeps_choices = is_renewed && self.header.rule.is_some();
+        let shown = if keeps_choices { shown } else { &[] };
+        choices::adopt(&mut self.root, &[GROUND], &Vec::from_iter(shown), layout);
+        self.root.visit_mut(&mut |node| {
+            node.choice
+                .take_if(|choice| !keeps_choices || !choice.is_among(&node.values));
+            node.moved.take_if(|_| !is_renewed);
+        });
         let view = View::new(&self.root, &[GROUND], layout);
-        encoding::encode(
-            &self.clock,
-            &self.deferred,
-            &self.root,
+        let stored = encoding::encode(
+            self.header,
+            (&self.clock, &self.deferred, &self.root),
             view.as_ref(),
+            shown.first().filter(|_| shown.len() == 1),
             value_bytes_max,
-        )
+        );
+        // Plain stamps do not name the rule.
+        if !is_renewed || encoding::is_plain(&stored.stamps) {
+            self.header.rule = None;
+        }
+        stored
     }
 
     /// None if the document does not exist. Afterwards, the document is only fit for reading.
     pub fn view(&mut self, layout: &Layout) -> Option<View<'_, 'a>> {
+        self.renew(layout);
         resplit::unite_remnants(&mut self.root, layout);
         View::new(&self.root, &[GROUND], layout)
+    }
+
+    fn set_earlier_arrays_aside(&mut self, layout: &Layout) {
+        if layout.has_latest() {
+            self.root.open_concurrent(layout);
+            choices::set_earlier_arrays_aside(&mut self.root, layout);
+        }
     }
 
     /// The context of its view.
@@ -99,11 +153,13 @@ impl<'a> Document<'a> {
             .any(|addition| seen.covers(addition.dot))
     }
 
-    /// Where the two differ in the order of a list, that of `self` prevails. The result is stored only as a part of a save.
+    /// The result follows the rule of `self`, and is stored only as a part of a save.
     pub fn join(&mut self, mut other: Self) {
+        other.follow_rule(self.header.rule);
+        self.header.is_renewed |= other.header.is_renewed;
         let clocks = [&self.clock, &other.clock];
         resplit::unite_diverged(&mut self.root, &mut other.root, clocks);
-        self.root.join(other.root, clocks);
+        join(&mut self.root, other.root, clocks);
         self.deferred.extend(other.deferred);
         for (actor, counter) in other.clock.clock {
             self.clock.advance(SaveDot { actor, counter });
@@ -126,21 +182,28 @@ impl<'a> Document<'a> {
             has_rule_changed,
         } = save;
         let is_current = seen.includes(&self.clock) && self.clock.includes(seen);
-        SaveDifference {
+        let difference = SaveDifference {
             dot,
             at_ms,
             seen,
             is_current,
             has_rule_changed,
+            has_moved: Cell::new(false),
+        };
+        difference.note(&mut self.root, edit, layout)?;
+        let [siblings, from] = [edit.siblings, edit.from].map(Vec::from_iter);
+        if let Some(path) = overlooked(&self.root, (dot, seen), &siblings, &from) {
+            return Err(DocumentError::Undecided { path });
         }
-        .note(&mut self.root, edit, layout)?;
+        let has_moved = difference.has_moved.get() && self.header.is_renewed;
         self.clock.advance(dot);
         let cautions = Cautions::new(&self.root, dot, seen, edit.to, layout);
         let mut saved = Saved {
             has_hidden_change: has_hidden_change(&self.root, dot, seen, layout),
+            crowd: has_moved.into(),
             ..Saved::default()
         };
-        if self.root.intents.contains_key(&dot) {
+        if has_moved || self.root.intents.contains_key(&dot) {
             self.deferred.insert(
                 dot,
                 Deferral {

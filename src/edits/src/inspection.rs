@@ -37,7 +37,8 @@ pub fn removed<'a>(
 pub fn without_latest(layout: &Layout) -> Layout {
     let inner = |layout: &Layout| Box::new(without_latest(layout));
     match layout {
-        Layout::Latest => Layout::Auto,
+        Layout::Latest | Layout::LastWrite => Layout::Auto,
+        Layout::Whole => Layout::Single,
         Layout::Keyed(id, items) => Layout::Keyed(id.clone(), inner(items)),
         Layout::Each(members) => Layout::Each(inner(members)),
         Layout::Record(fields, others) => Layout::Record(

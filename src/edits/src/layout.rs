@@ -13,9 +13,13 @@ pub enum Layout {
     /// Objects merge by field, and anything else is a single value.
     #[default]
     Auto,
-    /// The same, but of concurrent values the later one wins, without the resolver.
+    /// The same, but of concurrent values the later one wins, without the resolver. It does not choose between arrays.
     Latest,
+    /// That of a bucket whose last write wins, even if it is an array. It is written as `Latest`.
+    LastWrite,
     Single,
+    /// A single value, of which the later one wins.
+    Whole,
     Set,
     /// An array of objects that this field tells apart.
     Keyed(Arc<str>, Box<Layout>),
@@ -26,7 +30,7 @@ pub enum Layout {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(r#"{0:.200}; a layout is "auto", "latest", "single", "set", {{"each": LAYOUT}}, {{"by": FIELD, "items": LAYOUT}} or {{"fields": {{NAME: LAYOUT}}, "others": LAYOUT}}"#)]
+#[error(r#"{0:.200}; a layout is "auto", "latest", "single", "whole", "set", {{"each": LAYOUT}}, {{"by": FIELD, "items": LAYOUT}} or {{"fields": {{NAME: LAYOUT}}, "others": LAYOUT}}"#)]
 pub struct LayoutError(String);
 
 /// How a value is taken apart.
@@ -53,12 +57,16 @@ impl Layout {
         let within =
             |name: &str, old: &Self, new: &Self| Some(format!("/{name}{}", old.changed_path(new)?));
         match (self, next) {
-            (Self::Auto | Self::Latest, _) | (Self::Set, Self::Set) => None,
-            // Most single values are numbers or strings, for which these three are the same.
-            (Self::Single, Self::Single | Self::Auto | Self::Latest) => None,
+            (Self::Auto | Self::Latest | Self::LastWrite, _) | (Self::Set, Self::Set) => None,
+            // Most single values are numbers or strings, for which all these are the same.
+            (Self::Single | Self::Whole, _) if next.is_undeclared() || next.split().is_none() => {
+                None
+            }
             (Self::Keyed(id, old), Self::Keyed(other, new)) if id == other => within("*", old, new),
             (Self::Each(old), Self::Each(new)) => within("*", old, new),
-            (Self::Record(fields, _), Self::Record(..) | Self::Auto | Self::Latest) => {
+            (Self::Record(fields, _), _)
+                if next.is_undeclared() || matches!(next, Self::Record(..)) =>
+            {
                 let mut names = fields.keys().map(String::as_str).chain(["*"]);
                 names.find_map(|name| within(name, self.child(name), next.child(name)))
             }
@@ -72,7 +80,9 @@ impl Layout {
             Vec::from_iter(inner.lists().iter().map(|path| format!("/{name}{path}")))
         };
         match self {
-            Self::Auto | Self::Latest | Self::Single => BTreeSet::new(),
+            Self::Auto | Self::Latest | Self::LastWrite | Self::Single | Self::Whole => {
+                BTreeSet::new()
+            }
             Self::Set => [String::new()].into(),
             Self::Keyed(_, items) => within("*", items)
                 .into_iter()
@@ -87,30 +97,50 @@ impl Layout {
         }
     }
 
+    /// Whether the node picks the later of two values anywhere in it.
     pub fn has_latest(&self) -> bool {
+        self.has(Self::takes_latest)
+    }
+
+    pub fn has_whole(&self) -> bool {
+        self.has(|part| *part == Self::Whole)
+    }
+
+    fn has(&self, is_wanted: fn(&Self) -> bool) -> bool {
         match self {
-            Self::Keyed(_, inner) | Self::Each(inner) => inner.has_latest(),
+            Self::Keyed(_, inner) | Self::Each(inner) => inner.has(is_wanted),
             Self::Record(fields, others) => {
-                others.has_latest() || fields.values().any(Self::has_latest)
+                others.has(is_wanted) || fields.values().any(|field| field.has(is_wanted))
             }
-            other => *other == Self::Latest,
+            other => is_wanted(other),
         }
+    }
+
+    pub(crate) fn takes_latest(&self) -> bool {
+        matches!(self, Self::Latest | Self::LastWrite | Self::Whole)
+    }
+
+    /// Whether it says nothing about the parts of a value.
+    pub(crate) fn is_undeclared(&self) -> bool {
+        matches!(self, Self::Auto | Self::Latest | Self::LastWrite)
     }
 
     pub(crate) fn split(&self) -> Option<Split> {
         match self {
-            Self::Single => None,
+            Self::Single | Self::Whole => None,
             Self::Set => Some(Split::Set),
             Self::Keyed(id, _) => Some(Split::Keyed(Arc::clone(id))),
-            Self::Auto | Self::Latest | Self::Each(_) | Self::Record(..) => Some(Split::Fields),
+            Self::Auto | Self::Latest | Self::LastWrite | Self::Each(_) | Self::Record(..) => {
+                Some(Split::Fields)
+            }
         }
     }
 
     /// The layout of a field, or of the members of a collection.
     pub fn child(&self, name: &str) -> &Self {
         match self {
-            Self::Auto | Self::Latest => self,
-            Self::Single | Self::Set => &Self::Single,
+            Self::Auto | Self::Latest | Self::LastWrite => self,
+            Self::Single | Self::Whole | Self::Set => &Self::Single,
             Self::Keyed(_, inner) | Self::Each(inner) => inner,
             Self::Record(fields, others) => fields.get(name).unwrap_or(others),
         }
@@ -139,6 +169,7 @@ impl Layout {
             (Some("auto"), ..) => Self::Auto,
             (Some("latest"), ..) => Self::Latest,
             (Some("single"), ..) => Self::Single,
+            (Some("whole"), ..) => Self::Whole,
             (Some("set"), ..) => Self::Set,
             (_, Value::String(id), _) if has_only(&["by", "items"]) => {
                 Self::Keyed(id.as_str().into(), inner("items")?)
@@ -157,7 +188,8 @@ impl Layout {
     fn to_json(&self) -> Value {
         match self {
             Self::Auto => json!("auto"),
-            Self::Latest => json!("latest"),
+            Self::Latest | Self::LastWrite => json!("latest"),
+            Self::Whole => json!("whole"),
             Self::Single => json!("single"),
             Self::Set => json!("set"),
             Self::Keyed(id, items) => json!({ "by": **id, "items": items.to_json() }),

@@ -4,6 +4,7 @@
 //! touched is not written.
 
 mod cautions;
+mod choices;
 mod conflicts;
 mod defaults;
 mod deferral;
@@ -12,14 +13,17 @@ mod document;
 mod encoding;
 mod hidden;
 mod inspection;
+mod join;
 mod layout;
 mod node;
+mod order;
 mod resplit;
 mod seen;
+mod undecided;
 mod view;
 
 pub use cautions::{Caution, CautionKind};
-pub use conflicts::{Conflict, conflicts, decide, narrow};
+pub use conflicts::{Conflict, conflicts, decide, narrow, with_agreed_parts, without_agreed_parts};
 pub use defaults::SuppliedField;
 pub use difference::{DocumentEdit, DocumentError};
 pub use document::{Document, Save, Saved};

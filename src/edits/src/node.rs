@@ -5,7 +5,7 @@
 //! Invariant: after `prune`, each stamp rests on one that is still there, or its save is deferred.
 
 use crate::layout::{Layout, Name, Split};
-use crate::seen::{SaveActor, SaveDot, SeenSaves};
+use crate::seen::{SaveActor, SaveDot};
 use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -29,6 +29,23 @@ pub struct FieldNode<'a> {
     pub intents: BTreeMap<SaveDot, Intent>,
     /// In the order in which they are shown.
     pub children: Vec<FieldNode<'a>>,
+    /// Of a list's member: the save that has last moved it.
+    pub moved: Option<MemberMove>,
+    pub choice: Option<Box<RuleChoice<'a>>>,
+}
+
+/// Of two concurrent moves, the greater holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MemberMove {
+    pub at_ms: u64,
+    pub dot: SaveDot,
+}
+
+/// What the rule has made of some of a field's values. It stands for them as long as they are all shown.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RuleChoice<'a> {
+    pub value: Json<'a>,
+    pub among: Vec<SaveDot>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -141,7 +158,31 @@ impl FieldValue<'_> {
     }
 }
 
+impl RuleChoice<'_> {
+    /// Whether all the values that it stands for are here, and whole.
+    pub fn is_among<'s, 'a: 's>(
+        &self,
+        values: impl IntoIterator<Item = &'s Stamp<FieldValue<'a>>>,
+    ) -> bool {
+        let own = values.into_iter().filter(|it| has(&self.among, it.dot));
+        own.filter(|it| it.content.split().is_none()).count() == self.among.len()
+    }
+}
+
 impl<'a> FieldNode<'a> {
+    /// The values that a reader gets inside these values of the container.
+    pub fn values_within(&self, containers: &[SaveDot]) -> Vec<&Stamp<FieldValue<'a>>> {
+        let is_shown = |dot: &SaveDot| {
+            find(&self.additions, *dot).is_some_and(|addition| addition.rests_on_any(containers))
+        };
+        let serving = self.values.iter();
+        let mut values = Vec::from_iter(serving.filter(|value| value.serves().any(is_shown)));
+        if values.iter().any(|value| !value.is_spare()) {
+            values.retain(|value| !value.is_spare());
+        }
+        values
+    }
+
     /// The values that a reader gets if all the field's additions are shown: the spare ones only if there is no other.
     pub fn shown_values(&self) -> impl Iterator<Item = &Stamp<FieldValue<'a>>> {
         let serving = self.values.iter();
@@ -202,20 +243,6 @@ impl<'a> FieldNode<'a> {
         }
     }
 
-    /// Makes the children for the new names at the end of a list, behind whatever others have appended meanwhile.
-    pub fn append(&mut self, names: &[&Name<'a>]) {
-        let start = self
-            .look_up(names)
-            .iter()
-            .rposition(Option::is_some)
-            .map_or(0, |last| last + 1);
-        self.children
-            .extend(names[start..].iter().map(|name| FieldNode {
-                name: (*name).clone(),
-                ..FieldNode::default()
-            }));
-    }
-
     /// Gives the parts of the chosen whole values stamps of their own. The order of the latest prevails.
     pub fn open(&mut self, split: &Split, is_chosen: impl Fn(SaveDot) -> bool) {
         let mut values = std::mem::take(&mut self.values);
@@ -258,22 +285,6 @@ impl<'a> FieldNode<'a> {
         }
     }
 
-    /// A stamp survives unless the other side knows its save and lacks it. The order of `self` prevails.
-    pub fn join(&mut self, mut other: Self, clocks: [&SeenSaves; 2]) {
-        self.open_like(&other);
-        other.open_like(self);
-        join_stamps(&mut self.additions, other.additions, clocks);
-        join_stamps(&mut self.values, other.values, clocks);
-        self.intents.extend(other.intents);
-        let indices = self.place(&Vec::from_iter(
-            other.children.iter().map(|child| &child.name),
-        ));
-        let mut theirs = BTreeMap::from_iter(indices.into_iter().zip(other.children));
-        for (index, child) in self.children.iter_mut().enumerate() {
-            child.join(theirs.remove(&index).unwrap_or_default(), clocks);
-        }
-    }
-
     /// Drops what rests on nothing, and the traces of saves that are no longer deferred. Notes whose values went.
     pub fn prune(
         &mut self,
@@ -300,12 +311,16 @@ impl<'a> FieldNode<'a> {
                     .iter()
                     .filter(|value| value.content.split().is_some()),
             );
+            // A move that waits for its member needs the neighbours too.
+            let awaits_move = (self.children.iter())
+                .any(|child| child.moved.is_some_and(|moved| is_deferred(&moved.dot)));
             self.children.retain_mut(|child| {
                 child.prune(&values, deferred, dropped);
-                !(child.additions.is_empty()
-                    && child.values.is_empty()
-                    && child.intents.is_empty()
-                    && child.children.is_empty())
+                awaits_move
+                    || !(child.additions.is_empty()
+                        && child.values.is_empty()
+                        && child.intents.is_empty()
+                        && child.children.is_empty())
             });
         }
     }
@@ -314,6 +329,13 @@ impl<'a> FieldNode<'a> {
     pub fn visit(&self, visit: &mut impl FnMut(&Self)) {
         visit(self);
         self.children.iter().for_each(|child| child.visit(visit));
+    }
+
+    pub fn visit_mut(&mut self, visit: &mut impl FnMut(&mut Self)) {
+        visit(self);
+        for child in &mut self.children {
+            child.visit_mut(visit);
+        }
     }
 
     /// Makes the losers spare. Returns those that can go, because their successors serve all the additions that they do or will.
@@ -431,21 +453,6 @@ impl<'a> FieldNode<'a> {
         };
         names.iter().map(index_of).collect()
     }
-
-    fn open_like(&mut self, other: &Self) {
-        let mut splits = Vec::from_iter(
-            other
-                .values
-                .iter()
-                .filter_map(|value| value.content.split()),
-        );
-        splits.dedup();
-        for split in splits {
-            self.open(split, |dot| {
-                find(&other.values, dot).is_some_and(|theirs| theirs.content.split() == Some(split))
-            });
-        }
-    }
 }
 
 pub fn has(dots: &[SaveDot], dot: SaveDot) -> bool {
@@ -497,16 +504,6 @@ fn union(one: &[SaveDot], other: &[SaveDot]) -> Vec<SaveDot> {
     all.sort();
     all.dedup();
     all
-}
-
-fn join_stamps<T>(
-    mine: &mut Vec<Stamp<T>>,
-    mut theirs: Vec<Stamp<T>>,
-    [my_clock, their_clock]: [&SeenSaves; 2],
-) {
-    mine.retain(|stamp| find(&theirs, stamp.dot).is_some() || !their_clock.covers(stamp.dot));
-    theirs.retain(|stamp| find(mine, stamp.dot).is_some() || !my_clock.covers(stamp.dot));
-    theirs.into_iter().for_each(|stamp| insert(mine, stamp));
 }
 
 fn still_rests<T>(

@@ -1,9 +1,9 @@
 //! What a document shows: one JSON value, or several that differ only in the fields with concurrent values.
 //!
-//! Invariant: each concurrent value is in some variant, unless its field takes the latest.
+//! Invariant: each concurrent value is in some variant, unless its field takes the latest, or the rule's choice stands for it.
 
 use crate::layout::{Layout, Name, Split};
-use crate::node::{FieldNode, FieldValue, dots, find};
+use crate::node::{FieldNode, FieldValue, dots, has};
 use crate::seen::SaveDot;
 use rejoin_json::Json;
 use std::cmp::Reverse;
@@ -15,6 +15,9 @@ pub struct View<'d, 'a> {
     choices: Vec<Choice<'d, 'a>>,
     /// Here or further in, a field has different values, even if the layout decides between them.
     pub(crate) has_rivals: bool,
+    /// One of those values has parts. A reader may unite them with another, so only a reader can tell what the field shows.
+    pub(crate) has_rival_parts: bool,
+    has_choices: bool,
 }
 
 #[derive(Debug)]
@@ -30,33 +33,51 @@ enum Shape<'d, 'a> {
     Parts(&'d Split, Vec<(&'d Name<'a>, View<'d, 'a>)>),
 }
 
+impl Shape<'_, '_> {
+    fn is_list(&self) -> bool {
+        match self {
+            Self::Whole(json) => matches!(json, Json::Array(_)),
+            Self::Parts(split, _) => **split != Split::Fields,
+        }
+    }
+}
+
 impl<'d, 'a> View<'d, 'a> {
     pub(crate) fn new(
         node: &'d FieldNode<'a>,
         containers: &[SaveDot],
         layout: &Layout,
     ) -> Option<Self> {
-        let is_shown = |dot: &SaveDot| {
-            find(&node.additions, *dot).is_some_and(|addition| addition.rests_on_any(containers))
-        };
-        let mut values = Vec::from_iter(
-            node.values
-                .iter()
-                .filter(|value| value.serves().any(is_shown)),
-        );
-        if values.iter().any(|value| !value.is_spare()) {
-            values.retain(|value| !value.is_spare());
-        }
+        let mut values = node.values_within(containers);
         values.sort_by_key(|value| Reverse((value.at_ms, value.dot)));
+        let choice = node.choice.as_deref();
+        let choice = choice.filter(|choice| choice.is_among(values.iter().copied()));
+        // A choice takes the place of the value that has won, or else of the latest.
+        let chosen = choice.and_then(|choice| {
+            let mut among = values.iter().filter(|value| has(&choice.among, value.dot));
+            let latest = among.clone().next();
+            let winner = among.find(|value| matches!(&value.content, FieldValue::Whole(json) if json.is_identical(&choice.value)));
+            Some((winner.or(latest)?.dot, choice))
+        });
+        if let Some((winner, choice)) = chosen {
+            values.retain(|value| value.dot == winner || !has(&choice.among, value.dot));
+        }
         let mut view = Self {
             choices: Vec::with_capacity(1),
-            has_rivals: false,
+            has_rivals: chosen.is_some(),
+            has_rival_parts: false,
+            has_choices: chosen.is_some(),
         };
         let mut texts = BTreeSet::new();
         let mut splits = Vec::new();
         for value in &values {
             let (variants, shape) = match &value.content {
-                FieldValue::Whole(json) if values.len() == 1 || texts.insert(json.canonical()) => {
+                FieldValue::Whole(own) => {
+                    let chosen = chosen.filter(|(winner, _)| *winner == value.dot);
+                    let json = chosen.map_or(own, |(_, choice)| &choice.value);
+                    if values.len() > 1 && !texts.insert(json.canonical()) {
+                        continue;
+                    }
                     (1, Shape::Whole(json))
                 }
                 FieldValue::Parts(split) if !splits.contains(&split) => {
@@ -75,7 +96,11 @@ impl<'d, 'a> View<'d, 'a> {
                         ))
                     };
                     let parts = Vec::from_iter(node.children.iter().filter_map(part));
-                    view.has_rivals |= parts.iter().any(|(_, part)| part.has_rivals);
+                    for (_, part) in &parts {
+                        view.has_rivals |= part.has_rivals;
+                        view.has_rival_parts |= part.has_rival_parts;
+                        view.has_choices |= part.has_choices;
+                    }
                     (
                         parts
                             .iter()
@@ -85,7 +110,7 @@ impl<'d, 'a> View<'d, 'a> {
                         Shape::Parts(split, parts),
                     )
                 }
-                _ => continue,
+                FieldValue::Parts(_) => continue,
             };
             view.choices.push(Choice {
                 at_ms: value.at_ms,
@@ -93,11 +118,21 @@ impl<'d, 'a> View<'d, 'a> {
                 shape,
             });
         }
-        view.has_rivals |= view.choices.len() > 1;
-        if *layout == Layout::Latest {
-            view.choices.truncate(1);
+        if view.choices.len() > 1 {
+            view.has_rivals = true;
+            view.has_rival_parts |= !splits.is_empty();
+            if *layout == Layout::Latest && view.choices[0].shape.is_list() {
+                view.choices.retain(|choice| choice.shape.is_list());
+            } else if layout.takes_latest() {
+                view.choices.truncate(1);
+            }
         }
         (!view.choices.is_empty()).then_some(view)
+    }
+
+    /// Whether it shows something that the resolver has chosen.
+    pub fn has_choices(&self) -> bool {
+        self.has_choices
     }
 
     /// More than one means that the resolver has to decide.

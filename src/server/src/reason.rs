@@ -88,6 +88,7 @@ reasons! {
         TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], Elsewhere, "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
         TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], Elsewhere, "Fewer than PR primaries answered a read, or no majority of them can take a [guarded write](conditions.md#the-guarantee).", "Retry. For a read, you can lower `pr`.";
         NoWholeReplica = "NO_WHOLE_REPLICA", [Unavailable], [NotStored], "No owner with the whole partition answered, so keys may exist that cannot be seen.", "Start the nodes that are down, or wait for their refill. A get, scan or listing can set `allow_partial`.";
+        ResolverBusy = "RESOLVER_BUSY", [Unavailable], [NotStored], Later, "A document in a bucket that merges edits has a conflict, and its resolver had no time to decide it.", "Retry after a pause. The message says which limit to raise if that happens often.";
         FirstPrimaryUnreachable = "FIRST_PRIMARY_UNREACHABLE", [Unavailable], [NotStored], "The write requires the key's first primary, which is unreachable.", "Retry when it is back, or let another node coordinate.";
         Deadline = "DEADLINE", [DeadlineExceeded], [NotStored, Unknown], "The deadline passed.", "Allow more time. Retry according to the outcome.";
         Overloaded = "OVERLOADED", [ResourceExhausted], [NotStored], Later, "The node, the connection or the replicas have too many requests.", "Retry after a pause, or at another node.";

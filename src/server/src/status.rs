@@ -131,6 +131,7 @@ pub fn of_get(error: GetError) -> Status {
         }
         GetError::Overloaded { .. } => (Code::ResourceExhausted, Reason::Overloaded),
         GetError::NoWholeReplica => (Code::Unavailable, Reason::NoWholeReplica),
+        GetError::ResolverBusy(_) => (Code::Unavailable, Reason::ResolverBusy),
         GetError::Stopping => (Code::Unavailable, Reason::Stopping),
     };
     new(code, reason, None, error)

@@ -1,9 +1,10 @@
 //! What the rest of the code asks about a bucket's kind.
 
-use super::Properties;
 use super::kind::{BucketKind, DataType};
+use super::{Policy, Properties};
 use rejoin_edits::Layout;
 use std::sync::Arc;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 impl Properties {
     pub fn data_type(&self) -> Option<&DataType> {
@@ -21,7 +22,25 @@ impl Properties {
     }
 
     pub fn layout(&self) -> Option<&Layout> {
-        self.shared_layout().map(Arc::as_ref)
+        static LAST_WRITE: Layout = Layout::LastWrite;
+        self.shared_layout().map(|declared| match &**declared {
+            Layout::Latest if self.policy == Policy::LastWriteWins => &LAST_WRITE,
+            declared => declared,
+        })
+    }
+
+    /// Names whatever decides between the concurrent values of a field. None while the resolver is not to be used.
+    pub fn choosing_rule(&self) -> Option<u64> {
+        if self.paused().is_some() || self.activation.has_broken_law {
+            return None;
+        }
+        Some(match &self.policy {
+            Policy::Siblings => 0,
+            Policy::LastWriteWins => 1,
+            Policy::Resolver(binding) => {
+                xxh3_64_with_seed(&binding.params, xxh3_64(&binding.digest.0))
+            }
+        })
     }
 
     pub fn is_typed(&self) -> bool {

@@ -20,11 +20,13 @@ pub fn inputs(object: &Object, wall_ms: u64) -> Vec<(Dot, &Version)> {
     inputs
 }
 
-pub fn joined(object: &Object, wall_ms: u64) -> Result<Document<'_>, Damaged> {
+/// It has the choices of this rule, and of no other.
+pub fn joined(object: &Object, rule: Option<u64>, wall_ms: u64) -> Result<Document<'_>, Damaged> {
     let mut documents = inputs(object, wall_ms)
         .into_iter()
         .map(|(_, version)| load(version));
     let mut joined = documents.next().transpose()?.unwrap_or_default();
+    joined.follow_rule(rule);
     for document in documents {
         joined.join(document?);
     }
@@ -35,7 +37,7 @@ pub fn joined(object: &Object, wall_ms: u64) -> Result<Document<'_>, Damaged> {
 pub fn is_voided(object: &Object) -> bool {
     object.versions().nth(1).is_some()
         && object.values().any(|value| value.stamps.is_some())
-        && joined(object, 0).is_ok_and(|mut document| document.view(&Layout::Auto).is_none())
+        && joined(object, None, 0).is_ok_and(|mut document| document.view(&Layout::Auto).is_none())
 }
 
 /// Whether two texts are one document, apart from white space and the order of fields.
@@ -55,12 +57,30 @@ pub fn load(version: &Version) -> Result<Document<'_>, Damaged> {
     )
 }
 
-/// What the key shows, without stamps: nothing, one document, or several that differ only where fields have concurrent values.
-/// The first has the latest of those.
+/// What a key shows before its resolver is asked.
+#[derive(Debug, Default)]
+pub struct DocumentVariants {
+    /// Without stamps: nothing, one document, or several that differ only where fields have concurrent values.
+    pub versions: Vec<Version>,
+    /// They show something that the resolver has chosen for an earlier save.
+    pub has_choices: bool,
+}
+
+/// The variants with all concurrent values, whatever a resolver has chosen among them. The first has the latest.
 pub fn variants(object: &Object, layout: &Layout, wall_ms: u64) -> Result<Vec<Version>, Damaged> {
+    variants_under(object, layout, || None, wall_ms).map(|variants| variants.versions)
+}
+
+/// The variants in which this rule's stored choices stand for their values.
+pub fn variants_under(
+    object: &Object,
+    layout: &Layout,
+    rule: impl Fn() -> Option<u64>,
+    wall_ms: u64,
+) -> Result<DocumentVariants, Damaged> {
     let inputs = inputs(object, wall_ms);
     let Some((_, latest)) = inputs.iter().find(|(_, version)| !version.is_tombstone()) else {
-        return Ok(Vec::new());
+        return Ok(DocumentVariants::default());
     };
     let plain = Version {
         stamps: None,
@@ -68,16 +88,17 @@ pub fn variants(object: &Object, layout: &Layout, wall_ms: u64) -> Result<Vec<Ve
         ..(*latest).clone()
     };
     if inputs.len() == 1
-        && latest
-            .stamps
-            .as_ref()
-            .is_some_and(|stamps| stamps.summary().is_plain)
+        && let Some(summary) = latest.stamps.as_ref().map(|stamps| stamps.summary())
+        && (summary.is_plain || summary.decided_by.is_some_and(|by| Some(by) == rule()))
     {
-        return Ok(vec![plain]);
+        return Ok(DocumentVariants {
+            versions: vec![plain],
+            has_choices: summary.has_conflict,
+        });
     }
-    let mut document = joined(object, wall_ms)?;
+    let mut document = joined(object, rule(), wall_ms)?;
     let Some(view) = document.view(layout) else {
-        return Ok(Vec::new());
+        return Ok(DocumentVariants::default());
     };
     let mut variants = Vec::new();
     let mut bytes = 0;
@@ -99,5 +120,8 @@ pub fn variants(object: &Object, layout: &Layout, wall_ms: u64) -> Result<Vec<Ve
             ..plain.clone()
         });
     }
-    Ok(variants)
+    Ok(DocumentVariants {
+        versions: variants,
+        has_choices: view.has_choices(),
+    })
 }

@@ -317,6 +317,12 @@ impl Object {
             .filter(move |version| version.is_live(wall_ms))
     }
 
+    /// The number of its values, of which a document counts twice if no rule had decided one of its fields when it was saved.
+    pub fn rival_values(&self) -> usize {
+        let stamps = self.values().filter_map(|value| value.stamps.as_ref());
+        self.values().count() + stamps.filter(|stamps| stamps.is_open()).count()
+    }
+
     /// More than one live version: a policy or client has to choose or merge.
     pub fn has_siblings(&self, wall_ms: u64) -> bool {
         self.live(wall_ms).nth(1).is_some()

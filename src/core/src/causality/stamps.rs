@@ -30,6 +30,11 @@ impl Stamps {
         &self.summary
     }
 
+    /// Whether a field had concurrent values, and no rule had decided them, when it was stored.
+    pub fn is_open(&self) -> bool {
+        self.summary.has_conflict && self.summary.decided_by.is_none()
+    }
+
     pub fn actors(&self) -> impl Iterator<Item = Actor> {
         self.summary.actors.iter().map(|actor| (*actor).into())
     }

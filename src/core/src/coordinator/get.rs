@@ -7,7 +7,7 @@
 //!
 //! Invariant: the resolved value goes to the client alone (law 6); a replica is sent stored versions only.
 
-use super::guest_deadline::resolve_by;
+use super::guest_deadline::{out_of_time, read_by};
 use super::quorum::QuorumState;
 use super::quorum::WaitRound;
 use super::quorum_tracker::QuorumTracker;
@@ -283,12 +283,10 @@ impl GetCoordinator {
         let Some(binding) = self.properties.policy.resolver() else {
             return GetStep::Wait;
         };
-        self.answer(ShownValues::answered(
-            answer,
-            binding,
-            siblings,
-            &self.properties,
-        ))
+        match ShownValues::read(answer, binding, siblings, &self.properties) {
+            Ok(shown) => self.answer(shown),
+            Err(error) => GetStep::Fail(error),
+        }
     }
 
     /// The resolver was asked; returns its deadline.
@@ -303,7 +301,7 @@ impl GetCoordinator {
         else {
             return deadline;
         };
-        let until = resolve_by(now, deadline, binding, siblings);
+        let until = read_by(now, deadline, binding, siblings);
         *slice = (now, until);
         until
     }
@@ -378,14 +376,12 @@ impl GetCoordinator {
         self.tracker.asks(node)
     }
 
-    /// Handles the client's or the resolver's deadline; unresolved siblings are still a valid answer.
+    /// Handles the client's or the resolver's deadline.
     fn on_deadline(&mut self) -> GetStep {
         match &self.phase {
             Phase::Gathering => GetStep::Fail(GetError::deadline(&self.tracker)),
-            Phase::Reconciling {
-                siblings, slice, ..
-            } => match self.properties.policy.resolver() {
-                Some(binding) => self.answer(ShownValues::unanswered(binding, siblings, *slice)),
+            Phase::Reconciling { slice, .. } => match self.properties.policy.resolver() {
+                Some(binding) => self.on_resolved(Answer::Failed(out_of_time(binding, *slice))),
                 None => GetStep::Wait,
             },
             Phase::Answered => GetStep::Wait,

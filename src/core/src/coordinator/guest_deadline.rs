@@ -9,6 +9,7 @@ use crate::causality::version::Version;
 use crate::limits::GUEST_DEADLINE_PARTS;
 use crate::names::Millis;
 use crate::reconcile::answer::GuestFailure;
+use crate::reconcile::siblings::Siblings;
 
 /// The resolver's deadline: its own time limit for these siblings, capped by its share of the remaining time.
 pub fn resolve_by(
@@ -19,6 +20,15 @@ pub fn resolve_by(
 ) -> Millis {
     let part_ms = deadline.since(now) / GUEST_DEADLINE_PARTS;
     now.after(part_ms.min(binding.allowance(siblings).wall_ms))
+}
+
+/// That of a get or a scan. The reader of a document has no use for siblings, so it waits longer.
+pub fn read_by(now: Millis, deadline: Millis, binding: &Binding, siblings: &Siblings) -> Millis {
+    if siblings.are_variants {
+        judge_by(now, deadline)
+    } else {
+        resolve_by(now, deadline, binding, siblings)
+    }
 }
 
 /// The deadline of a validator or a data type. It may queue for longer, because nothing is stored without its answer.

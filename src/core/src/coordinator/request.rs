@@ -421,6 +421,8 @@ pub enum GetError {
          retry after a pause, or at another node"
     )]
     Overloaded { limit: usize },
+    #[error("the document has a conflict that could not be decided just now: {0}")]
+    ResolverBusy(String),
     #[error("this node is going down; ask another node")]
     Stopping,
 }

@@ -2,16 +2,14 @@
 //!
 //! Gets and scans both decide it here, so that they agree. Asks no guest itself.
 //!
-//! Invariant: whatever goes wrong with the resolver, the reader gets the siblings.
+//! Invariant: whatever goes wrong with the resolver, no sibling is lost. Load never makes siblings of a document that merges edits.
 
-use super::guest_deadline::out_of_time;
-use super::request::Resolved;
+use super::request::{GetError, Resolved};
 use crate::bucket::activation::BROKEN_LAW;
 use crate::bucket::{Binding, Policy, Properties};
 use crate::causality::document;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
-use crate::names::Millis;
 use crate::reconcile::answer::Answer;
 use crate::reconcile::field_verdict::{check_field_resolution, undecided};
 use crate::reconcile::question::{canonical, canonical_siblings};
@@ -40,9 +38,21 @@ impl<'a> PolicyStep<'a> {
         let show = |versions, resolved| Self::Show(ShownValues { versions, resolved });
         let object = &*properties.with_expiry(object);
         if let Some(layout) = properties.layout() {
-            return match document::variants(object, layout, wall_ms) {
-                Ok(variants) if variants.len() < 2 => show(variants, Resolved::Single),
-                Ok(variants) => Self::among(canonical(variants), properties, wall_ms),
+            let rule = || properties.choosing_rule();
+            return match document::variants_under(object, layout, rule, wall_ms) {
+                Ok(variants) if variants.versions.len() > 1 => {
+                    Self::among(canonical(variants.versions), properties, wall_ms)
+                }
+                Ok(mut variants) => {
+                    match (properties.policy.resolver(), &mut variants.versions[..]) {
+                        (Some(binding), [only]) if variants.has_choices => {
+                            let by = Some(binding.digest);
+                            only.merged_by = by;
+                            show(variants.versions, Resolved::Merged { by, fuel: 0 })
+                        }
+                        _ => show(variants.versions, Resolved::Single),
+                    }
+                }
                 Err(damaged) => show(
                     canonical_siblings(object, wall_ms),
                     Resolved::Siblings {
@@ -152,12 +162,18 @@ impl ShownValues {
         }
     }
 
-    /// After the resolver has let this slice of time pass.
-    pub fn unanswered(binding: &Binding, siblings: &[Version], slice: (Millis, Millis)) -> Self {
-        let reason = out_of_time(binding, slice).to_string();
-        Self {
-            versions: siblings.to_vec(),
-            resolved: Resolved::Siblings { reason },
+    /// The same for a get or a scan. A document's reader would take its siblings for a conflict that the rule leaves open.
+    pub fn read(
+        answer: Answer,
+        binding: &Binding,
+        siblings: &Siblings,
+        properties: &Properties,
+    ) -> Result<Self, GetError> {
+        match answer {
+            Answer::Failed(failure) if siblings.are_variants && failure.is_passing() => {
+                Err(GetError::ResolverBusy(failure.to_string()))
+            }
+            answer => Ok(Self::answered(answer, binding, siblings, properties)),
         }
     }
 }

@@ -22,6 +22,10 @@ pub const FIELD_RIVALS_MAX: usize = 256;
 pub const STAMPS_WORK_MAX: usize = 8 * VALUE_BYTES_MAX;
 /// All the variants of a document that a resolver is given.
 pub const VARIANTS_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
+/// The variants from whose answer a save takes the resolver's choices. Far beyond this, a reader leaves the oldest values out.
+pub const CHOSEN_VARIANTS_BYTES_MAX: usize = 2 * VARIANTS_BYTES_MAX;
+/// Each value of a conflicting field earns a script's rules the fuel of so many bytes of input, however short it is.
+pub const CONFLICTING_VALUE_BYTES: usize = 64;
 /// A context has to name all of a document's actors, and has room for some more than these.
 pub const DOCUMENT_ACTORS_MAX: usize = 480;
 /// Deferred saves of one document. Only a writer who has changed sides in a partition adds any, until it reads again.

@@ -66,6 +66,14 @@ impl GuestFailure {
         }
     }
 
+    /// Whether the same question is likely to be answered a little later, or by another node.
+    pub fn is_passing(&self) -> bool {
+        matches!(
+            self,
+            Self::OutOfTime { .. } | Self::Missing { .. } | Self::Busy | Self::OverBudget { .. }
+        )
+    }
+
     /// Whether the guest's result exceeds the size limit.
     pub fn is_too_large(&self) -> bool {
         matches!(self, Self::BadAnswer { message, .. } if message.contains(TOO_LARGE))

@@ -44,7 +44,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             last = Some(key.clone());
             // A corrupt record counts as missing; the other replicas have it.
             let object = Record::decode(value).unwrap_or_default().object;
-            if object.values().nth(1).is_some() {
+            if object.rival_values() > 1 {
                 found.keys.push(key.clone());
             }
             candidates.extend(RemovalCandidate::of(partition, &key, &object));

@@ -21,7 +21,7 @@ pub enum TreeUpdate {
         key: Key,
         before: u128,
         after: u128,
-        /// The number of values now stored, without tombstones.
+        /// The `rival_values` that are now stored.
         values: usize,
     },
     /// A record was unreadable, or the outcome of its write is unknown: the partition must be scanned again.

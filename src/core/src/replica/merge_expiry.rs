@@ -228,7 +228,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 key,
                 before,
                 after,
-                values: object.values().count(),
+                values: object.rival_values(),
             }),
             Ok(_) | Err(StorageError::ReadOnly(_)) => {}
             Err(_) => self.noted.push(TreeUpdate::Doubtful(partition)),

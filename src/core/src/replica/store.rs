@@ -432,7 +432,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(RecordChange {
             numbers: [counted.before, after],
             usage: [counted.usage, Usage::new(key, object)],
-            values: object.values().count(),
+            values: object.rival_values(),
         })
     }
 
@@ -526,7 +526,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 key: key.clone(),
                 before: counted.before,
                 after,
-                values: object.values().count(),
+                values: object.rival_values(),
             },
             Err(_) => TreeUpdate::Doubtful(partition),
         });

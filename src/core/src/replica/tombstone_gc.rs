@@ -199,7 +199,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             batch,
             before,
             after,
-            values: record.object.values().count(),
+            values: record.object.rival_values(),
             actors: retired,
         })?;
         if is_whole || Removable::of(&record.object) != Some(candidate.removable) {

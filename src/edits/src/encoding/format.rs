@@ -7,11 +7,16 @@ use crate::seen::{SaveActor, SaveDot};
 use rejoin_json::Json;
 use std::collections::BTreeMap;
 
-pub const FORMAT: u8 = 1;
+/// It has no moves and no choices, and its `latest` chooses between arrays.
+pub const FIRST_FORMAT: u8 = 1;
+pub const FORMAT: u8 = 2;
 
 // The flags of a document.
 pub const IS_PLAIN: u8 = 1;
 pub const HAS_CONFLICT: u8 = 2;
+/// The number of a rule follows.
+pub const HAS_RULE: u8 = 4;
+pub const IS_DECIDED: u8 = 8;
 
 // The flags of a node.
 /// It is the next member of its container's JSON. Otherwise its name follows.
@@ -22,6 +27,8 @@ pub const INHERITS_ADDITION: u8 = 2;
 pub const INHERITS_VALUE: u8 = 4;
 pub const HAS_INTENTS: u8 = 8;
 pub const HAS_CHILDREN: u8 = 16;
+pub const HAS_MOVE: u8 = 32;
+pub const HAS_CHOICE: u8 = 64;
 
 // What a stamp rests on, in the two lowest bits of its save's number.
 pub const ON_OWN_SAVE: u64 = 0;
@@ -43,6 +50,14 @@ pub const REMOVE: u8 = 5;
 pub const REPLACE: u8 = 6;
 pub const ADD: u8 = 7;
 
+/// The default is the first format.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StampsHeader {
+    pub is_renewed: bool,
+    /// Whose choices the document has.
+    pub rule: Option<u64>,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredDocument {
     /// None if the document does not exist.
@@ -61,6 +76,8 @@ pub struct Summary {
     pub is_plain: bool,
     /// It needed the resolver when it was stored.
     pub has_conflict: bool,
+    /// The rule under which the stored JSON is what a reader sees, although a field has concurrent values.
+    pub decided_by: Option<u64>,
     /// The actors of its stamps and deferred saves, in ascending order. No clock may forget them.
     pub actors: Vec<SaveActor>,
 }
@@ -68,6 +85,10 @@ pub struct Summary {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the document's stamps are damaged")]
 pub struct Damaged;
+
+pub fn is_plain(stamps: &[u8]) -> bool {
+    stamps.get(1).is_some_and(|flags| flags & IS_PLAIN != 0)
+}
 
 /// The time of each save that the document names.
 pub fn saves(deferred: &BTreeMap<SaveDot, Deferral>, root: &FieldNode) -> BTreeMap<SaveDot, u64> {
@@ -79,6 +100,7 @@ pub fn saves(deferred: &BTreeMap<SaveDot, Deferral>, root: &FieldNode) -> BTreeM
     root.visit(&mut |node| {
         saves.extend(node.additions.iter().map(|stamp| (stamp.dot, stamp.at_ms)));
         saves.extend(node.values.iter().map(|stamp| (stamp.dot, stamp.at_ms)));
+        saves.extend(node.moved.map(|moved| (moved.dot, moved.at_ms)));
     });
     saves.into_iter().collect()
 }

@@ -6,7 +6,7 @@ mod format;
 mod reader;
 mod writer;
 
-pub use format::{Damaged, StoredDocument, Summary, saves};
+pub use format::{Damaged, StampsHeader, StoredDocument, Summary, is_plain, saves};
 pub use reader::decode;
 pub use writer::encode;
 

@@ -3,14 +3,17 @@
 //! Invariant: whatever the bytes, the result has sorted stamps, distinct names and a bounded depth.
 
 use super::format::{
-    ADD, AS_SHOWN, AS_TEXT, Damaged, FIELDS, FORMAT, HAS_CHILDREN, HAS_CONFLICT, HAS_INTENTS,
-    INHERITS_ADDITION, INHERITS_VALUE, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
-    ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, Summary, shown_members,
+    ADD, AS_SHOWN, AS_TEXT, Damaged, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE,
+    HAS_CONFLICT, HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION, INHERITS_VALUE, IS_DECIDED,
+    IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE,
+    REMOVE, REPLACE, SET, StampsHeader, Summary, shown_members,
 };
 use crate::deferral::Deferral;
 use crate::layout::Name;
 use crate::layout::Split;
-use crate::node::{Addition, FieldNode, FieldValue, GROUND, Intent, Stamp, find};
+use crate::node::{
+    Addition, FieldNode, FieldValue, GROUND, Intent, MemberMove, RuleChoice, Stamp, find,
+};
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use rejoin_json::{DEPTH_MAX, Json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,10 +26,13 @@ struct Reader<'a> {
 }
 
 pub fn summary(stamps: &[u8]) -> Result<Summary, Damaged> {
-    let (flags, actors) = Reader::new(stamps).header().ok_or(Damaged)?;
+    let mut reader = Reader::new(stamps);
+    let (header, flags) = reader.header().ok_or(Damaged)?;
+    let actors = reader.actors().ok_or(Damaged)?;
     Ok(Summary {
         is_plain: flags & IS_PLAIN != 0,
         has_conflict: flags & HAS_CONFLICT != 0,
+        decided_by: header.rule.filter(|_| flags & IS_DECIDED != 0),
         actors: actors
             .iter()
             .filter(|(_, saves)| *saves > 0)
@@ -38,9 +44,18 @@ pub fn summary(stamps: &[u8]) -> Result<Summary, Damaged> {
 pub fn decode<'a>(
     value: Option<&'a [u8]>,
     stamps: &'a [u8],
-) -> Result<(SeenSaves, BTreeMap<SaveDot, Deferral>, FieldNode<'a>), Damaged> {
+) -> Result<
+    (
+        StampsHeader,
+        SeenSaves,
+        BTreeMap<SaveDot, Deferral>,
+        FieldNode<'a>,
+    ),
+    Damaged,
+> {
     let shown = value.map(Json::parse).transpose().map_err(|_| Damaged)?;
     let mut reader = Reader::new(stamps);
+    let (header, _) = reader.header().ok_or(Damaged)?;
     let clock = reader.saves().ok_or(Damaged)?;
     let deferred = reader.list(Reader::deferral).ok_or(Damaged)?;
     let root = reader.node(
@@ -49,6 +64,7 @@ pub fn decode<'a>(
         0,
     );
     Ok((
+        header,
         clock,
         deferred.into_iter().collect(),
         root.filter(|_| reader.rest.is_empty()).ok_or(Damaged)?,
@@ -63,14 +79,28 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The flags, and each actor's last dot with the number of its saves that follow.
-    fn header(&mut self) -> Option<(u8, Vec<(SaveDot, u64)>)> {
-        self.byte().filter(|format| *format == FORMAT)?;
+    /// Also returns the flags.
+    fn header(&mut self) -> Option<(StampsHeader, u8)> {
+        let format = self
+            .byte()
+            .filter(|format| [FIRST_FORMAT, FORMAT].contains(format))?;
         let flags = self.byte()?;
+        let header = StampsHeader {
+            is_renewed: format == FORMAT,
+            rule: match flags & HAS_RULE {
+                0 => None,
+                _ => Some(self.number()?),
+            },
+        };
+        Some((header, flags))
+    }
+
+    /// Each actor's last dot, with the number of its saves that follow.
+    fn actors(&mut self) -> Option<Vec<(SaveDot, u64)>> {
         let actors = self.list(|reader| Some((reader.counted()?, reader.number()?)))?;
         actors
             .is_sorted_by(|a, b| a.0.actor < b.0.actor)
-            .then_some((flags, actors))
+            .then_some(actors)
     }
 
     /// Returns the clock.
@@ -86,7 +116,7 @@ impl<'a> Reader<'a> {
         let mut clock = SeenSaves::default();
         let mut at_ms = 0u64;
         self.saves.push(save(GROUND, 0));
-        for (last, count) in self.header()?.1 {
+        for (last, count) in self.actors()? {
             clock.advance(last);
             let mut dot = SaveDot { counter: 0, ..last };
             for _ in 0..count {
@@ -157,6 +187,19 @@ impl<'a> Reader<'a> {
                 FieldValue::Whole(shown?.clone()),
             )?,
         };
+        if flags & HAS_MOVE != 0 {
+            let &Stamp { dot, at_ms, .. } = self.save()?;
+            node.moved = Some(MemberMove { at_ms, dot });
+        }
+        if flags & HAS_CHOICE != 0 {
+            let among = self.dots()?;
+            let value = match self.byte()? {
+                AS_SHOWN => shown?.clone(),
+                AS_TEXT => Json::parse(self.text()?.as_bytes()).ok()?,
+                _ => return None,
+            };
+            node.choice = Some(Box::new(RuleChoice { value, among }));
+        }
         if flags & HAS_INTENTS != 0 {
             node.intents
                 .extend(self.list(|reader| Some((reader.save()?.dot, reader.intent()?)))?);

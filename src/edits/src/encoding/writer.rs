@@ -1,10 +1,10 @@
 //! Encodes a document that has been pruned.
 
 use super::format::{
-    ADD, AS_SHOWN, AS_TEXT, FIELDS, FORMAT, HAS_CHILDREN, HAS_CONFLICT, HAS_INTENTS,
-    INHERITS_ADDITION, INHERITS_VALUE, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
-    ON_LISTED, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StoredDocument, saves,
-    shown_members,
+    ADD, AS_SHOWN, AS_TEXT, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE, HAS_CONFLICT,
+    HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION, INHERITS_VALUE, IS_DECIDED, IS_PLAIN,
+    IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE,
+    REMOVE, REPLACE, SET, StampsHeader, StoredDocument, saves, shown_members,
 };
 use crate::deferral::Deferral;
 use crate::layout::Split;
@@ -20,14 +20,15 @@ struct Writer {
     saves: Vec<SaveDot>,
 }
 
-pub fn encode(
-    clock: &SeenSaves,
-    deferred: &BTreeMap<SaveDot, Deferral>,
-    root: &FieldNode,
-    view: Option<&View>,
+/// `decided` is what a reader has got, if the resolver was asked.
+pub fn encode<'a>(
+    header: StampsHeader,
+    (clock, deferred, root): (&SeenSaves, &BTreeMap<SaveDot, Deferral>, &FieldNode),
+    view: Option<&View<'_, 'a>>,
+    decided: Option<&Json<'a>>,
     value_bytes_max: usize,
 ) -> StoredDocument {
-    let mut shown = view.map(|view| view.variant(0).0);
+    let mut shown = view.map(|view| decided.cloned().unwrap_or_else(|| view.variant(0).0));
     let mut value = shown.as_ref().map(Json::compact);
     let document_bytes = value.as_ref().map_or(0, String::len);
     let fits = document_bytes <= value_bytes_max;
@@ -37,14 +38,29 @@ pub fn encode(
     }
     let variants = view.map_or(0, View::variants);
     let is_plain = fits && view.is_none_or(|view| !view.has_rivals);
+    let rule = header.rule.filter(|_| header.is_renewed && !is_plain);
+    let is_decided = rule.is_some()
+        && fits
+        && view.is_some_and(|view| decided.is_some() || variants == 1 && !view.has_rival_parts);
+    let has_conflict = variants > 1 || view.is_some_and(View::has_choices);
     let saves = saves(deferred, root);
     let mut writer = Writer {
         bytes: vec![
-            FORMAT,
-            flag(is_plain, IS_PLAIN) | flag(variants > 1, HAS_CONFLICT),
+            if header.is_renewed {
+                FORMAT
+            } else {
+                FIRST_FORMAT
+            },
+            flag(is_plain, IS_PLAIN)
+                | flag(has_conflict, HAS_CONFLICT)
+                | flag(rule.is_some(), HAS_RULE)
+                | flag(is_decided, IS_DECIDED),
         ],
         saves: [GROUND].into_iter().chain(saves.keys().copied()).collect(),
     };
+    if let Some(rule) = rule {
+        writer.number(rule);
+    }
     writer.saves(clock, &saves);
     writer.list(deferred.iter(), |writer, (dot, deferral)| {
         writer.dot(dot);
@@ -108,7 +124,9 @@ impl Writer {
                 INHERITS_VALUE,
             )
             | flag(!node.intents.is_empty(), HAS_INTENTS)
-            | flag(!node.children.is_empty(), HAS_CHILDREN);
+            | flag(!node.children.is_empty(), HAS_CHILDREN)
+            | flag(node.moved.is_some(), HAS_MOVE)
+            | flag(node.choice.is_some(), HAS_CHOICE);
         self.bytes.push(flags);
         if flags & IS_SHOWN == 0 {
             self.text(&node.name);
@@ -135,6 +153,18 @@ impl Writer {
                     }
                 }
             });
+        }
+        if let Some(moved) = node.moved {
+            self.dot(&moved.dot);
+        }
+        if let Some(choice) = &node.choice {
+            self.list(choice.among.iter(), Self::dot);
+            if shown.is_some_and(|shown| shown.is_identical(&choice.value)) {
+                self.bytes.push(AS_SHOWN);
+            } else {
+                self.bytes.push(AS_TEXT);
+                self.text(&choice.value.compact());
+            }
         }
         if flags & HAS_INTENTS != 0 {
             self.list(node.intents.iter(), |writer, (dot, intent)| {

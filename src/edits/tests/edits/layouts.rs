@@ -65,6 +65,7 @@ impl Key {
 
     fn save(&mut self, base: &Base, to: &str) -> Result<(), DocumentError> {
         let mut document = self.joined();
+        document.renew(&self.layout);
         let actor = SaveActor(self.node, 1);
         let counter = document.clock().clock.get(&actor).unwrap_or(&0) + 1;
         let save = Save {
@@ -75,6 +76,7 @@ impl Key {
         };
         let from = Vec::from_iter(base.documents.iter().map(|text| json(text)));
         let edit = DocumentEdit {
+            siblings: &[],
             from: &from,
             to: Some(&json(to)),
         };

@@ -8,10 +8,12 @@
 #[allow(dead_code, reason = "the simulator uses the rest")]
 #[path = "../../../../tests/checker/edits/mod.rs"]
 mod checker;
+mod choices;
 mod cost;
 mod defaults;
 mod histories;
 mod layouts;
+mod order;
 mod replica;
 mod results;
 mod stored;

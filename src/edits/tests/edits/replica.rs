@@ -3,9 +3,13 @@
 //! Invariant: each step loads and stores it, and checks that the stored form loses nothing.
 
 use rejoin_edits::{
-    Document, DocumentEdit, Layout, Save, SaveActor, SaveDot, Saved, SeenSaves, StoredDocument,
+    Document, DocumentEdit, DocumentError, Layout, Save, SaveActor, SaveDot, Saved, SeenSaves,
+    StoredDocument,
 };
 use rejoin_json::Json;
+
+/// Whose choices the replicas keep.
+pub const RULE: u64 = 7;
 
 #[derive(Debug, Clone)]
 pub struct Replica {
@@ -13,6 +17,8 @@ pub struct Replica {
     pub layout: Layout,
     pub stored: StoredDocument,
     pub now_ms: u64,
+    /// Otherwise it stores what 0.5.0 reads.
+    pub is_renewed: bool,
 }
 
 /// What a writer holds.
@@ -31,11 +37,46 @@ impl Replica {
             layout,
             stored,
             now_ms: 1_800_000_000_000,
+            is_renewed: true,
+        }
+    }
+
+    pub fn of_first_format(node: u64, layout: &str) -> Self {
+        Self {
+            is_renewed: false,
+            ..Self::new(node, layout)
         }
     }
 
     pub fn load(&self) -> Document<'_> {
-        load(&self.stored)
+        let mut document = load(&self.stored);
+        document.follow_rule(Some(RULE));
+        if self.is_renewed {
+            document.renew(&self.layout);
+        }
+        document
+    }
+
+    /// Why a node would refuse this save, if no rule decides anything.
+    pub fn refusal(&self, base: &Base, to: &str) -> Option<DocumentError> {
+        let shown = self.read();
+        let [from, siblings] =
+            [base, &shown].map(|base| Vec::from_iter(base.documents.iter().map(|text| json(text))));
+        let save = Save {
+            dot: SaveDot {
+                actor: SaveActor(9, 9),
+                counter: 1,
+            },
+            at_ms: self.now_ms,
+            seen: &base.seen,
+            has_rule_changed: false,
+        };
+        let edit = DocumentEdit {
+            from: &from,
+            to: Some(&json(to)),
+            siblings: &siblings,
+        };
+        self.load().save(save, edit, &self.layout).err()
     }
 
     pub fn read(&self) -> Base {
@@ -80,6 +121,7 @@ impl Replica {
             .save(
                 save,
                 DocumentEdit {
+                    siblings: &[],
                     from: &from,
                     to: new.as_ref(),
                 },

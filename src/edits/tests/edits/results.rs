@@ -10,7 +10,10 @@ pub const LAYOUT: &str = r#"{"fields": {"items": {"by": "id"}, "tags": "set", "s
 
 /// Each replica's clock is an hour ahead of the one before.
 pub fn replicas(base: &str) -> [Replica; 3] {
-    let mut first = Replica::new(1, LAYOUT);
+    copies(Replica::new(1, LAYOUT), base)
+}
+
+pub fn copies(mut first: Replica, base: &str) -> [Replica; 3] {
     first.update(base);
     [0, 1, 2].map(|index| {
         let mut replica = first.clone();
@@ -250,7 +253,7 @@ fn move_neither_copies_nor_revives() {
     two.update(r#"{"tags":[1,3,2]}"#);
     one.join(&two);
     one.save(&mut three.read(), Some(r#"{"tags":[1,4,2,3]}"#));
-    shows(&one, &[r#"{"tags":[3,1,4,2]}"#]);
+    shows(&one, &[r#"{"tags":[1,4,3,2]}"#]);
 }
 
 #[test]
@@ -482,6 +485,7 @@ fn documents_that_cannot_be_merged_are_refused() {
             has_rule_changed: false,
         };
         let edit = DocumentEdit {
+            siblings: &[],
             from: &[],
             to: Some(&json(to)),
         };
@@ -512,6 +516,7 @@ fn blank_id_is_refused_but_a_stored_one_can_stay_or_be_repaired() {
             has_rule_changed: false,
         };
         let edit = DocumentEdit {
+            siblings: &[],
             from: &[json(STORED)],
             to: Some(&json(to)),
         };

@@ -1,17 +1,21 @@
 //! The stored form: its bytes, its size, and damage to it.
 
 use crate::replica::{Base, Replica, json, load, variants};
-use crate::results::{LAYOUT, replicas};
+use crate::results::{LAYOUT, copies, replicas};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use rejoin_edits::{Document, DocumentEdit, Save, SaveActor, SaveDot, Summary, decide};
+use rejoin_edits::{
+    Document, DocumentEdit, Save, SaveActor, SaveDot, StoredDocument, Summary, decide,
+};
 use rejoin_json::DEPTH_MAX;
 use serde_json::{Value, json};
 
 /// It has each kind of container and of intent, a conflict, a spare value, and a deferred save with a single dot.
-fn with_every_tag() -> Replica {
-    let [mut one, mut two, three] =
-        replicas(r#"{"items":[{"id":1,"n":1}],"tags":[1],"a":1,"b":1,"c":null}"#);
+fn with_first_tags(empty: Replica) -> Replica {
+    let [mut one, mut two, three] = copies(
+        empty,
+        r#"{"items":[{"id":1,"n":1}],"tags":[1],"a":1,"b":1,"c":null}"#,
+    );
     one.save(&mut Base::default(), Some(r#"{"a":2,"c":{}}"#));
     one.save(
         &mut three.read(),
@@ -32,21 +36,54 @@ fn with_every_tag() -> Replica {
     one
 }
 
+/// It also has a move, a choice that is shown, and one that a later value has joined.
+fn with_every_tag() -> Replica {
+    let mut replica = with_first_tags(Replica::new(1, LAYOUT));
+    let start = replica.read();
+    let edit = |replica: &mut Replica, fields: &str| {
+        let mut writer = start.clone();
+        writer.documents.truncate(1);
+        let to = writer.documents[0]
+            .replace("[1,2]", "[2,1]")
+            .replacen('{', fields, 1);
+        replica.save(&mut writer, Some(&to));
+    };
+    edit(&mut replica, r#"{"x":1,"y":1,"#);
+    edit(&mut replica, r#"{"x":2,"y":2,"#);
+    let shown = replica.read().documents[0].clone();
+    let stored = replica
+        .load()
+        .store_shown(&[json(&shown)], &replica.layout, usize::MAX);
+    replica.stored = stored;
+    edit(&mut replica, r#"{"y":3,"#);
+    replica
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[test]
 fn stamps_keep_their_bytes() {
-    let [plain, ..] = replicas("{}");
-    let stored = with_every_tag().stored;
-    let text = format!(
-        "{}\n{}\n{}\n",
-        hex(&plain.stored.stamps),
-        stored.value.unwrap(),
-        hex(&stored.stamps)
+    let text = |empty: Replica, rich: Replica| {
+        let [plain, ..] = copies(empty, "{}");
+        let StoredDocument { value, stamps, .. } = rich.stored;
+        format!(
+            "{}\n{}\n{}\n",
+            hex(&plain.stored.stamps),
+            value.unwrap(),
+            hex(&stamps)
+        )
+    };
+    let first = Replica::of_first_format(1, LAYOUT);
+    assert_eq!(
+        text(first.clone(), with_first_tags(first)),
+        include_str!("stamps-1.txt")
     );
-    assert_eq!(text, include_str!("stamps-1.txt"));
+    assert_eq!(
+        text(Replica::new(1, LAYOUT), with_every_tag()),
+        include_str!("stamps-2.txt")
+    );
 }
 
 #[test]
@@ -95,6 +132,7 @@ fn damaged_stamps_cause_no_panic() {
                 .save(
                     save,
                     DocumentEdit {
+                        siblings: &[],
                         from: &[json(value)],
                         to: Some(&to),
                     },

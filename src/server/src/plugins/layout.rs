@@ -41,6 +41,11 @@ impl BindingChecks<'_> {
             None if wanted.policy == Policy::LastWriteWins => Layout::Latest,
             None => Layout::Auto,
         };
+        if layout.has_whole() && self.node.snapshot().previous_release().reads_first_stamps() {
+            return Err(refused(
+                "nodes of 0.5.0 do not know the rule `whole`; use it when all nodes have been upgraded".to_owned(),
+            ));
+        }
         if let Some(path) = before.and_then(|before| before.layout()?.changed_path(&layout)) {
             return Err(refused(format!(
                 "the bucket merges edits, and its resolver has declared how `{path}` is split; keep that rule, use a new field, or move the data to a new bucket with `rejoin export` and `rejoin import`"
@@ -73,7 +78,7 @@ pub(super) fn list_warnings(before: &Properties, after: &Properties) -> Vec<Stri
 pub fn layout_of(resolver: &Admitted, merges_edits: bool) -> Result<Layout, String> {
     let is_script = resolver.description.script.is_some();
     match resolver.description.layout.clone() {
-        Some(Ok(layout)) if !merges_edits && is_script && layout.has_latest() => Err("uses the rule `latest`, which needs a bucket that was created with `--edits`".to_owned()),
+        Some(Ok(layout)) if !merges_edits && is_script && layout.has_latest() => Err("uses the rule `latest` or `whole`, which needs a bucket that was created with `--edits`".to_owned()),
         _ if !merges_edits => Ok(Layout::Auto),
         _ if resolver.upgrades() => Err("exports `upgrade`, and a bucket that merges edits takes no upcaster; convert documents by saving them".to_owned()),
         _ if resolver.is_updater || resolver.is_editor => Err("is a data type, or wraps a library, so it cannot merge edits of plain JSON; leave `edits` out".to_owned()),

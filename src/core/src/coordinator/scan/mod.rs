@@ -8,7 +8,7 @@
 pub mod query;
 pub mod round;
 
-use super::guest_deadline::resolve_by;
+use super::guest_deadline::{out_of_time, read_by};
 use super::request::{GetError, ReadOptions};
 use super::shown::{PolicyStep, ShownValues};
 use crate::bucket::Properties;
@@ -98,6 +98,8 @@ enum ScanPhase {
         /// When it was asked, and until when it is waited for.
         slice: (Millis, Millis),
     },
+    /// The next key cannot be shown.
+    Failed(GetError),
 }
 
 /// What a page has used.
@@ -176,7 +178,7 @@ impl ScanCoordinator {
     pub fn round(&mut self) -> Option<&mut ScanRound> {
         match &mut self.phase {
             ScanPhase::Reading(round) => Some(round),
-            ScanPhase::Showing | ScanPhase::Resolving { .. } => None,
+            ScanPhase::Showing | ScanPhase::Resolving { .. } | ScanPhase::Failed(_) => None,
         }
     }
 
@@ -189,7 +191,7 @@ impl ScanCoordinator {
     pub fn held_bytes(&self) -> usize {
         let unexamined = match &self.phase {
             ScanPhase::Reading(round) => round.received_bytes(),
-            ScanPhase::Showing | ScanPhase::Resolving { .. } => {
+            ScanPhase::Showing | ScanPhase::Resolving { .. } | ScanPhase::Failed(_) => {
                 let objects = self.found.objects.iter();
                 objects.map(|(key, object)| item_bytes(key, object)).sum()
             }
@@ -202,6 +204,10 @@ impl ScanCoordinator {
         match &mut self.phase {
             ScanPhase::Showing => {}
             ScanPhase::Resolving { .. } => return ScanStep::Wait,
+            ScanPhase::Failed(error) => {
+                let error = error.clone();
+                return self.fail(error);
+            }
             ScanPhase::Reading(round) => match round.take_outcome() {
                 None => return ScanStep::Wait,
                 Some(Err(error)) => return self.fail(error),
@@ -226,7 +232,7 @@ impl ScanCoordinator {
                     let Ok(key) = Key::new(self.request.bucket.clone(), key.clone()) else {
                         return self.fail(GetError::NoAnswer); // No put can have written this key.
                     };
-                    let until = resolve_by(now, self.deadline, binding, &siblings);
+                    let until = read_by(now, self.deadline, binding, &siblings);
                     let question = Question {
                         key,
                         binding: binding.clone(),
@@ -265,18 +271,16 @@ impl ScanCoordinator {
             _ => binding.fuel,
         };
         self.cost.fuel = self.cost.fuel.saturating_add(fuel);
-        self.examine(ShownValues::answered(
-            answer,
-            binding,
-            siblings,
-            &self.properties,
-        ));
+        match ShownValues::read(answer, binding, siblings, &self.properties) {
+            Ok(shown) => self.examine(shown),
+            Err(error) => self.phase = ScanPhase::Failed(error),
+        }
     }
 
     /// When `on_timer` is due.
     pub fn wakes_at(&self) -> Millis {
         let own = match &self.phase {
-            ScanPhase::Showing => None,
+            ScanPhase::Showing | ScanPhase::Failed(_) => None,
             ScanPhase::Reading(round) => round.wakes_at(),
             ScanPhase::Resolving { slice, .. } => Some(slice.1),
         };
@@ -296,14 +300,14 @@ impl ScanCoordinator {
         let outcome = match &mut self.phase {
             ScanPhase::Reading(round) if now >= self.deadline => Err(round.deadline_error()),
             ScanPhase::Reading(round) => round.on_timer(now),
-            ScanPhase::Resolving { siblings, slice } => {
+            ScanPhase::Resolving { slice, .. } => {
                 if let Some(binding) = self.properties.policy.resolver() {
-                    let shown = ShownValues::unanswered(binding, siblings, *slice);
-                    self.examine(shown);
+                    let failure = out_of_time(binding, *slice);
+                    self.on_resolved(Answer::Failed(failure));
                 }
                 Ok(Vec::new())
             }
-            ScanPhase::Showing => Ok(Vec::new()),
+            ScanPhase::Showing | ScanPhase::Failed(_) => Ok(Vec::new()),
         };
         match outcome {
             Ok(silent) => (self.advance(now), silent),

@@ -23,7 +23,7 @@ pub struct RecordChange {
     /// What the trees count for the key, before and after.
     pub numbers: [u128; 2],
     pub usage: [Usage; 2],
-    /// The number of values now stored.
+    /// The `rival_values` that are now stored.
     pub values: usize,
 }
 
@@ -94,7 +94,7 @@ impl RecordChange {
         Self {
             numbers,
             usage: [Usage::default(); 2],
-            values: object.values().count(),
+            values: object.rival_values(),
         }
     }
 }

@@ -199,10 +199,10 @@ metrics! {
     }
     "Conflicts" {
         CONFLICTS_OPEN = Gauge "conflicts_open":
-            "Keys with more than one live version in this node's own copies, as far as they are known. A resolver merges them for each get, but they count until their next put";
+            "Keys with more than one live version, or with an undecided field, in this node's own copies, as far as they are known. A resolver merges them for each get, but they count until their next put";
             alert "it grows for hours: `rejoin inbox list` shows the keys that need a decision";
         BUCKET_CONFLICTS_OPEN = Gauge "bucket_conflicts_open" by "bucket":
-            "Keys with more than one live version in this node's own copies of one bucket; only buckets that have some";
+            "Keys with more than one live version, or with an undecided field, in this node's own copies of one bucket; only buckets that have some";
             alert "it grows for hours: the bucket has no resolver or one that keeps siblings, or its keys are not written again";
         SIBLINGS_MAX = Gauge "siblings_max":
             "The most siblings that a write has left under one key since the node was started";

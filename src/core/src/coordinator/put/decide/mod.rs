@@ -39,7 +39,7 @@ pub fn decide(
         }
         // Only a bucket that merges edits has a document.
         let document = edits::current_document(&turn).await?;
-        conditions::check(&mut turn, document.as_ref())?;
+        conditions::check(&mut turn, document.as_ref().map(|shown| &shown.values))?;
 
         let life = turn.life_step().map(|step| (step, turn.object.clone()));
         let mut proposal = match turn.method {

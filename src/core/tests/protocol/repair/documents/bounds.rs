@@ -15,7 +15,7 @@ use rejoin_core::limits::edits::{
     STAMPS_BYTES_FULL, STAMPS_BYTES_MAX, STAMPS_WORK_MAX, VARIANTS_BYTES_MAX,
 };
 use rejoin_edits::Layout;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const LARGE_BYTES: usize = 900_000;
 
@@ -59,10 +59,12 @@ fn concurrent_values_of_a_field_are_bounded_until_someone_settles_them() {
     assert_full_after(FIELD_RIVALS_MAX, &mut desk, |desk, number| {
         desk.save(&first, json!({ "note": number }))
     });
-    assert_eq!(
-        desk.update(json!({ "note": "settled" })).unwrap().siblings,
-        1
-    );
+    let held = desk.get();
+    let mut settling = desk.request(&held, json!({ "note": "settled" }));
+    assert_eq!(rejection(desk.send(settling.clone())), Rejection::Conflict);
+    let siblings = (0..FIELD_RIVALS_MAX).map(|note| held.with(json!({ "note": note })));
+    settling.terms.base = Value::from_iter(siblings).to_string().into();
+    assert_eq!(desk.send(settling).unwrap().siblings, 1);
     let mut save = desk.request(&first, json!({}));
     save.terms.base = json!(vec![first.value; 4 * FIELD_RIVALS_MAX + 1])
         .to_string()

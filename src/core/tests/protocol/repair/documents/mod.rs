@@ -1,6 +1,7 @@
 //! Buckets that merge edits, in the situations that random histories are too short for (`docs/design-edits.md`).
 
 mod bounds;
+mod choices;
 mod contexts;
 mod old_saves;
 mod retirement;
@@ -156,7 +157,7 @@ impl Desk {
     }
 
     fn deferrals(&mut self) -> usize {
-        document::joined(&self.object(), 0)
+        document::joined(&self.object(), None, 0)
             .unwrap()
             .deferred()
             .len()

@@ -44,6 +44,25 @@ pub struct Draft {
     /// It has a change that need not show in the document, where no validator can see it.
     pub has_hidden_change: bool,
     pub warnings: Vec<Warning>,
+    /// What a reader has to build and give to the resolver. None for a save that only removes, which a full key accepts too.
+    variants_bytes: Option<usize>,
+}
+
+impl Draft {
+    /// Whether a reader gets the stored value, without looking at the stamps.
+    pub fn is_ready_to_read(&self) -> bool {
+        let summary = self.version.stamps.as_ref().map(|stamps| stamps.summary());
+        summary.is_some_and(|summary| summary.is_plain || summary.decided_by.is_some())
+    }
+
+    pub fn check_variants(&self) -> Result<(), PutError> {
+        if self.variants_bytes > Some(VARIANTS_BYTES_MAX) {
+            return Err(full(
+                "a field has too many concurrent values for a document of this size; `rejoin explain` names it; get the document, and change that field, with all siblings in `from`",
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// What a draft is made from.
@@ -90,17 +109,25 @@ impl<'a> Drafting<'a> {
             seen: &seen,
             has_rule_changed: self.properties.activation.epoch > 0,
         };
+        let siblings = match self.previous {
+            [] | [_] => Vec::new(),
+            siblings => parse_all(siblings)?,
+        };
         let saved = document
             .save(
                 save,
                 DocumentEdit {
                     from: &from,
                     to: to.as_ref(),
+                    siblings: &siblings,
                 },
                 self.layout,
             )
             .map_err(|error| match error {
                 DocumentError::Resplit { .. } => conflict(&format!("nothing was stored: {error}")),
+                DocumentError::Undecided { .. } => Rejection::Conflict.error(format!(
+                    "nothing was stored: {error}; get the key, and save with all its siblings in `from`, or give that field a rule"
+                )),
                 _ => refused(error),
             })?;
         if let Some(defaults) = &defaults {
@@ -130,6 +157,7 @@ impl<'a> Drafting<'a> {
         // It is a tombstone, which is collected if the document never arrives.
         let awaits_document = to.is_some() && stored.value.is_none();
         Ok(Some(Draft {
+            variants_bytes: (saved.crowd > 0).then_some(stored.variants * stored.document_bytes),
             version: self.version(stored)?,
             own_context: document.seen_after(seen, dot).into(),
             is_behind,
@@ -165,6 +193,18 @@ impl<'a> Drafting<'a> {
             self.wall_ms,
         );
         draft.version = self.version(document.store(self.layout, VALUE_BYTES_MAX))?;
+        draft.variants_bytes = None;
+        Ok(())
+    }
+
+    /// Adds the resolver's choices to a draft, given what a get of it shows.
+    pub fn keep_choices(&self, draft: &mut Draft, shown: &[Version]) -> Result<(), PutError> {
+        let mut document = document::load(&draft.version).map_err(refused)?;
+        let stored = document.store_shown(&parse_all(shown)?, self.layout, VALUE_BYTES_MAX);
+        if let Some(bytes) = &mut draft.variants_bytes {
+            *bytes = stored.variants * stored.document_bytes;
+        }
+        draft.version = self.version(stored)?;
         Ok(())
     }
 
@@ -195,7 +235,8 @@ impl<'a> Drafting<'a> {
     }
 
     fn joined(&self) -> Result<Document<'a>, PutError> {
-        let mut document = match document::joined(self.object, self.wall_ms) {
+        let rule = self.properties.choosing_rule();
+        let mut document = match document::joined(self.object, rule, self.wall_ms) {
             Ok(document) => document,
             Err(_) if self.request.version.is_tombstone() => Document::default(),
             Err(damaged) => {
@@ -205,6 +246,9 @@ impl<'a> Drafting<'a> {
             }
         };
         document.set_clock(SeenSaves::from(&self.object.context()).clock);
+        if !self.properties.previous_release.reads_first_stamps() {
+            document.renew(self.layout);
+        }
         Ok(document)
     }
 
@@ -278,13 +322,7 @@ impl<'a> Drafting<'a> {
                     "the key has changed since this context, and a put does not say what you changed;",
                 ));
             }
-            let shown = self.previous.iter().filter_map(Version::bytes);
-            return Ok((
-                shown
-                    .map(|bytes| parse("the stored document", bytes))
-                    .collect::<Result<_, _>>()?,
-                clock.clone(),
-            ));
+            return Ok((parse_all(self.previous)?, clock.clone()));
         }
         let from = match (!terms.base.is_empty() && !has_defaults)
             .then(|| parse("`from`", &terms.base))
@@ -356,12 +394,9 @@ impl<'a> Drafting<'a> {
             Err(full(&format!(
                 "the merged document would have {bytes} bytes, and the limit is {limit}; remove something"
             )))
-        } else if is_crowded(saved.crowd, stored)
-            || stored.variants * bytes > VARIANTS_BYTES_MAX
-            || stored.stamps.len() > STAMPS_BYTES_FULL
-        {
+        } else if is_crowded(saved.crowd, stored) || stored.stamps.len() > STAMPS_BYTES_FULL {
             Err(full(
-                "too many writers have added or set the same field without seeing each other; get the document, and save your change with `from`; a save without `from` adds every field again, so to overwrite a document, put it with the condition if-present",
+                "too many writers have added or set the same field without seeing each other; get the document, and change that field in a save with `from`; a save without `from` adds every field again, so to overwrite a document, put it with the condition if-present",
             ))
         } else if self.object.actors() > DOCUMENT_ACTORS_MAX {
             Err(full(
@@ -450,6 +485,13 @@ fn full(why: &str) -> PutError {
 
 fn parse<'a>(what: &str, bytes: &'a [u8]) -> Result<Json<'a>, PutError> {
     Json::parse(bytes).map_err(|error| refused(format!("{what} {error}")))
+}
+
+fn parse_all(shown: &[Version]) -> Result<Vec<Json<'_>>, PutError> {
+    let texts = shown.iter().filter_map(Version::bytes);
+    texts
+        .map(|bytes| parse("the stored document", bytes))
+        .collect()
 }
 
 fn warnings(saved: &Saved) -> Vec<Warning> {

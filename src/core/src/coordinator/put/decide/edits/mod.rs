@@ -9,22 +9,35 @@ mod draft;
 use super::review::Review;
 use super::turn::{Halt, Proposal, WriteTurn};
 use super::verdicts::{check_available, conflict, unvalidated, upgrade_refusal};
+use crate::bucket::allowance::input_bytes;
 use crate::causality::context::Context;
 use crate::causality::document;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
 use crate::coordinator::put::needs::WriteMethod;
-use crate::coordinator::request::{PutError, PutReply, PutRequest, Resolved, Ttl, WriteKind};
+use crate::coordinator::request::{
+    PutError, PutReply, PutRequest, Rejection, Resolved, Ttl, WriteKind,
+};
 use crate::coordinator::shown::{PolicyStep, ShownValues};
 use crate::coordinator::warning::Warning;
 use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::edits::CHOSEN_VARIANTS_BYTES_MAX;
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Ask;
 use crate::replica::store::PendingWrite;
 use bytes::Bytes;
 use draft::{Draft, Drafting, refused};
 use rejoin_edits::SeenSaves;
+
+/// What a get shows of a document.
+pub struct ShownDocument {
+    pub values: ShownValues,
+    /// This node could not ask the resolver, so the siblings may be no open conflict.
+    missed: Option<PutError>,
+    /// The resolver's answer, if it was needed, was about all concurrent values.
+    is_complete: bool,
+}
 
 pub fn check_expiry(request: &PutRequest) -> Result<(), PutError> {
     if request.ttl != Ttl::Bucket || request.version.expires_at_ms.is_some() {
@@ -36,7 +49,7 @@ pub fn check_expiry(request: &PutRequest) -> Result<(), PutError> {
 }
 
 /// What a get shows of the key now. None unless the write is a save.
-pub async fn current_document(turn: &WriteTurn) -> Result<Option<ShownValues>, PutError> {
+pub async fn current_document(turn: &WriteTurn) -> Result<Option<ShownDocument>, PutError> {
     if turn.method != WriteMethod::Save {
         return Ok(None);
     }
@@ -47,7 +60,12 @@ pub async fn current_document(turn: &WriteTurn) -> Result<Option<ShownValues>, P
     show(turn, &turn.object, is_needed).await.map(Some)
 }
 
-pub async fn save(turn: &mut WriteTurn, before: ShownValues) -> Result<Proposal, Halt> {
+pub async fn save(turn: &mut WriteTurn, before: ShownDocument) -> Result<Proposal, Halt> {
+    let ShownDocument {
+        values: before,
+        missed,
+        ..
+    } = before;
     let write = turn.write();
     let drafting = Drafting {
         request: write.request(),
@@ -69,11 +87,28 @@ pub async fn save(turn: &mut WriteTurn, before: ShownValues) -> Result<Proposal,
         return Ok(Proposal::default());
     }
 
-    let mut draft = drafting.draft()?.ok_or(Halt::AskAllPrimaries)?;
-    let mut after = show(turn, &alone(turn, &draft), false).await?;
+    let draft = drafting.draft().map_err(|error| match (missed, error) {
+        (
+            Some(missed),
+            PutError::Rejected {
+                kind: Rejection::Conflict,
+                ..
+            },
+        ) => missed,
+        (_, error) => error,
+    });
+    let mut draft = draft?.ok_or(Halt::AskAllPrimaries)?;
+    let ShownDocument {
+        values: mut after,
+        is_complete,
+        ..
+    } = show(turn, &alone(turn, &draft), false).await?;
     if drafting.properties.needs_previous() && !after.versions.is_empty() {
         keep_only_winners(turn, &drafting, &mut draft, &mut after).await?;
+    } else if is_complete && !draft.is_ready_to_read() {
+        drafting.keep_choices(&mut draft, &after.versions)?;
     }
+    draft.check_variants()?;
 
     let mut all = turn.object.context();
     all.cover(turn.dot);
@@ -99,20 +134,36 @@ pub async fn save(turn: &mut WriteTurn, before: ShownValues) -> Result<Proposal,
 }
 
 /// Unless `is_needed`, or the validator must see the document, a resolver that is late or busy only leaves siblings.
-async fn show(turn: &WriteTurn, object: &Object, is_needed: bool) -> Result<ShownValues, PutError> {
+async fn show(
+    turn: &WriteTurn,
+    object: &Object,
+    is_needed: bool,
+) -> Result<ShownDocument, PutError> {
     let bucket = &*turn.guests.bucket;
     let (resolver, siblings) = match PolicyStep::new(object, bucket, turn.wall_ms) {
-        PolicyStep::Show(shown) => return Ok(shown),
+        PolicyStep::Show(values) => {
+            return Ok(ShownDocument {
+                is_complete: values.versions.len() == 1,
+                values,
+                missed: None,
+            });
+        }
         PolicyStep::Resolve(resolver, siblings) => (resolver, siblings),
     };
     let answer = turn
         .guests
         .ask(resolver, Ask::Resolve(siblings.clone()))
         .await;
-    if is_needed || bucket.needs_previous() {
-        check_available(&answer)?;
-    }
-    Ok(ShownValues::answered(answer, resolver, &siblings, bucket))
+    let missed = match check_available(&answer) {
+        Err(error) if is_needed || bucket.needs_previous() => return Err(error),
+        result => result.err(),
+    };
+    let is_answered = matches!(answer, Answer::Resolved { .. });
+    Ok(ShownDocument {
+        is_complete: is_answered && input_bytes(&siblings) <= CHOSEN_VARIANTS_BYTES_MAX,
+        values: ShownValues::answered(answer, resolver, &siblings, bucket),
+        missed,
+    })
 }
 
 /// A value that has lost could surface later, unjudged. So a validator of whole writes lets only the winners be stored.

@@ -1,0 +1,54 @@
+//! Joins the stamps of one field, as two versions of a document have them.
+//!
+//! Invariant: a stamp survives unless the other side knows its save and lacks it.
+
+use crate::node::{FieldNode, Stamp, find, insert};
+use crate::order;
+use crate::seen::SeenSaves;
+use std::collections::BTreeMap;
+
+/// The order of `mine` prevails, apart from the moves that it does not know.
+pub fn join<'a>(mine: &mut FieldNode<'a>, mut theirs: FieldNode<'a>, clocks: [&SeenSaves; 2]) {
+    open_like(mine, &theirs);
+    open_like(&mut theirs, mine);
+    let mut indices = mine.place(&Vec::from_iter(
+        theirs.children.iter().map(|child| &child.name),
+    ));
+    order::follow_join(mine, &theirs, &mut indices, clocks);
+    join_stamps(&mut mine.additions, theirs.additions, clocks);
+    join_stamps(&mut mine.values, theirs.values, clocks);
+    mine.intents.extend(theirs.intents);
+    let choices = theirs.choice.into_iter().chain(mine.choice.take());
+    mine.choice = choices
+        .filter(|choice| choice.is_among(&mine.values))
+        .max_by_key(|choice| choice.among.len());
+    let mut others = BTreeMap::from_iter(indices.into_iter().zip(theirs.children));
+    for (index, child) in mine.children.iter_mut().enumerate() {
+        join(child, others.remove(&index).unwrap_or_default(), clocks);
+    }
+}
+
+fn open_like(node: &mut FieldNode, other: &FieldNode) {
+    let mut splits = Vec::from_iter(
+        other
+            .values
+            .iter()
+            .filter_map(|value| value.content.split()),
+    );
+    splits.dedup();
+    for split in splits {
+        node.open(split, |dot| {
+            find(&other.values, dot).is_some_and(|theirs| theirs.content.split() == Some(split))
+        });
+    }
+}
+
+fn join_stamps<T>(
+    mine: &mut Vec<Stamp<T>>,
+    mut theirs: Vec<Stamp<T>>,
+    [my_clock, their_clock]: [&SeenSaves; 2],
+) {
+    mine.retain(|stamp| find(&theirs, stamp.dot).is_some() || !their_clock.covers(stamp.dot));
+    theirs.retain(|stamp| find(mine, stamp.dot).is_some() || !my_clock.covers(stamp.dot));
+    theirs.into_iter().for_each(|stamp| insert(mine, stamp));
+}
