@@ -1,6 +1,7 @@
 // Finds the values that a rule can merge with themselves but not with ordinary ones, such as a string among the numbers of `max`.
 
 import { Unmergeable } from "../rules/rules.js";
+import { brief } from "./shape.js";
 
 /** @typedef {import("../rules/rules.js").Definition} Definition */
 
@@ -29,7 +30,8 @@ export function incomparable(rule, value, examples, previous, path = "") {
   for (const [name, item] of entries(value)) {
     const named = id ? [] : known.filter(([other]) => other === name);
     const typical = (named.length || fields?.has(name) ? named : others).map(([, example]) => example);
-    const found = incomparable(fields?.get(name) ?? inner, item, typical, before.get(id ? item?.[id] : name) ?? [], id ? `${path}[${name}]` : `${path}.${name}`);
+    const step = id ? `[${id}=${brief(item?.[id] ?? null)}]` : `.${name}`;
+    const found = incomparable(fields?.get(name) ?? inner, item, typical, before.get(id ? item?.[id] : name) ?? [], path + step);
     if (found) return found;
   }
   return undefined;

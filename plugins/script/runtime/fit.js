@@ -12,6 +12,7 @@ export function fitSummary({ module, domain, rule }) {
     shape: domain.values,
     rule: rule && ruleSummary(rule),
     clashes: domain.inherited.filter(([, use]) => use === "clashes").map(([name]) => name),
+    examples: domain.examples,
   });
 }
 

@@ -157,7 +157,7 @@ function validateWrite(given, value, extras) {
     operation: extras.operation && read(extras.operation),
     ...(isStored && attributes(extras)),
   };
-  script.validate(action === "delete" ? undefined : next, write, !isText);
+  script.validate(action === "delete" ? undefined : next, write, !isText, extras.doubtful);
 }
 
 /**

@@ -136,9 +136,10 @@ export class Script {
    * @param {Json | Uint8Array | undefined} next A Uint8Array is a binary document.
    * @param {Call & { previous?: unknown, operation?: unknown, caller?: string, action?: string }} call
    * @param {boolean} isPreviousJson
+   * @param {Json} [doubtful] From a node: those parts of the value, and of the previous one, that the rules may be unable to compare.
    * @returns {void}
    */
-  validate(next, call, isPreviousJson = true) {
+  validate(next, call, isPreviousJson = true, doubtful = undefined) {
     const { isDeclared, values, sight, upgrades } = this.domain;
     const shape = isDeclared && !this.module.apply ? values : { any: true };
     const isDocument = next instanceof Uint8Array;
@@ -156,7 +157,10 @@ export class Script {
     // A view is not stored, and a number in it from before the validator must not block the key's operations.
     const onNumber = isStored && call.action !== "apply" ? exactNumber : nearestNumber;
     const value = text === undefined ? text : this.read(text, "the value", shape, "`shape`", onNumber);
-    if (isStored && text !== undefined) this.checkComparable(value, call.previous);
+    if (isStored && text !== undefined) {
+      const parts = doubtful ? /** @type {unknown[]} */ (native.parse(doubtful, nearestNumber)) : [value, call.previous];
+      if (parts.length) this.checkComparable(parts[0], parts[1]);
+    }
     this.judge(value, call);
   }
 

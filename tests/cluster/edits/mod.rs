@@ -3,6 +3,7 @@
 mod ancestors;
 mod cautions;
 mod choice;
+mod conflicts;
 mod copies;
 mod layouts;
 mod lists;

@@ -4,6 +4,7 @@
 //! Invariant: a value passes only if the script has no warning for it. The script is asked about all others, so any doubt may
 //! count as a failure here.
 
+mod comparable;
 mod rule;
 mod scalar;
 mod shape;
@@ -27,6 +28,8 @@ pub struct FitTest {
     _times: serde_json::Value,
     /// The members of all objects that the script uses, and that no value may name.
     clashes: Vec<String>,
+    /// As JSON. They say which values are ordinary. Only a script that takes the extra `doubtful` has this field.
+    examples: Option<Vec<String>>,
 }
 
 impl FitTest {
@@ -42,6 +45,25 @@ impl FitTest {
                 && value.rounded_number().is_none()
                 && !self.may_clash(&value)
         })
+    }
+
+    /// Whether `merge` is a rule of the module "rejoin".
+    pub fn has_rule(&self) -> bool {
+        self.rule.is_some()
+    }
+
+    /// The extra `doubtful`: an array with the parts of a value that the rule may be unable to compare with others, and with the same
+    /// parts of the previous value. None if the script has to search the values itself.
+    pub fn doubtful(&self, value: &[u8], previous: Option<&[u8]>) -> Option<String> {
+        let rule = self.rule.as_ref()?;
+        let examples = self.examples.as_ref()?.iter();
+        let examples = examples.map(|text| Json::parse(text.as_bytes()).ok());
+        let examples = examples.collect::<Option<Vec<_>>>()?;
+        let value = Json::parse(value).ok()?;
+        let previous = previous.and_then(|bytes| Json::parse(bytes).ok());
+        let parts = comparable::doubts(rule, &value, previous.as_ref(), &Vec::from_iter(&examples));
+        let parts = parts.into_iter().flat_map(|(new, old)| [Some(new), old]);
+        Some(Json::Array(parts.flatten().collect()).compact())
     }
 
     /// Fails for an item under `byId` whose id is null or empty.

@@ -105,6 +105,10 @@ impl Caller<'_> {
         value: Version,
         report: &mut CallReport,
     ) -> Attempt<Version> {
+        let both = self.plugin.rule_fit.as_ref().zip(value.bytes());
+        if both.is_some_and(|(fit, bytes)| fit.passes(bytes)) {
+            return Ok(Ok(value));
+        }
         let digest = self.plugin.digest;
         let ran = self
             .resolve_then(

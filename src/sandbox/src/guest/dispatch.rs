@@ -16,7 +16,9 @@ impl Caller<'_> {
     /// Puts a question of the core.
     pub(crate) fn answer(&self, question: &Question) -> CallReport {
         let answered = match &question.ask {
-            Ask::Resolve(siblings) => self.resolve(question, siblings),
+            Ask::Resolve(siblings) => self
+                .resolve_conflicts(question, siblings)
+                .map_or_else(|| self.resolve(question, siblings), Ok),
             Ask::Fit(value) => self.fit(question, value),
             Ask::Upgrade { value, must_merge } => {
                 Ok(self.current_format(question, value, *must_merge))
@@ -96,7 +98,17 @@ impl Caller<'_> {
                 }
             }
         }
-        let extras = write_extras(&write, self.plugin.sight);
+        let mut extras = write_extras(&write, self.plugin.sight);
+        if let Some(fit) = &self.plugin.rule_fit
+            && let Some(next) = write
+                .next
+                .bytes()
+                .filter(|_| self.plugin.sight.sees_writes())
+        {
+            let previous = write.previous.as_ref().and_then(Version::bytes);
+            let doubtful = fit.doubtful(next, previous.map(|bytes| &bytes[..]));
+            extras.extend(doubtful.map(|parts| ("doubtful", parts.into())));
+        }
         let extras = Vec::from_iter(extras.iter().map(ExtraGiven::new));
         self.validate(question, &write.next, &extras)
     }

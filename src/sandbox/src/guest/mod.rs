@@ -8,6 +8,7 @@
 
 mod backstop;
 pub mod call_types;
+mod conflicts;
 mod current_format;
 mod declared_limits;
 mod dispatch;
@@ -34,6 +35,7 @@ pub(crate) use plugin::{Plugin, check_name};
 
 use crate::guest::wit_types::{ExtraGiven, UpgradeGiven};
 use bytes::Bytes;
+use rejoin_core::bucket::Allowance;
 use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::names::Digest;
 use std::borrow::Cow;
@@ -43,6 +45,7 @@ use wit_types::{
 };
 
 use crate::engine::{GuestEngine, Slot, TICK_MS};
+use crate::fit::FitTest;
 use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use backstop::Backstop;
@@ -109,6 +112,10 @@ pub(super) fn introduce(
     plugin.limits = description.limits;
     plugin.is_upgrading_script = description.script_upgrades == Some(true);
     plugin.sight = description.sight;
+    plugin.rule_fit = description.script_fit.clone().filter(FitTest::has_rule);
+    if plugin.rule_fit.is_some() && description.script_engine > 0 {
+        plugin.rule_layout = description.layout.clone().and_then(Result::ok);
+    }
     Ok((plugin, description))
 }
 
@@ -319,7 +326,15 @@ impl Caller<'_> {
 
     /// What a bucket grants to one step of a call, on this node's clock.
     fn granted(&self, question: &Question, output_bytes: usize) -> Budget {
-        let allowance = question.allowance();
+        self.granted_for(question, question.allowance(), output_bytes)
+    }
+
+    fn granted_for(
+        &self,
+        question: &Question,
+        allowance: Allowance,
+        output_bytes: usize,
+    ) -> Budget {
         let granted = Budget {
             wall_ms: self.wall_ms.min(allowance.wall_ms),
             memory_bytes: self.plugin.limits.memory_for(&question.binding, &allowance),

@@ -12,12 +12,14 @@ use super::wit_types::{
     ResolveGiven, ValidateGiven, ValueGiven, ViewGiven, ViewTaken,
 };
 use crate::engine::GuestEngine;
+use crate::fit::FitTest;
 use crate::guest::wit_types::UpgradeGiven;
 use crate::script_code::SHARED;
 use crate::upload_error::UploadError;
 use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::names::Digest;
+use rejoin_edits::Layout;
 use rejoin_system::opaque::Opaque;
 use wasmtime::Store;
 use wasmtime::component::{
@@ -102,6 +104,10 @@ pub(crate) struct Plugin {
     pub(crate) sight: ValidatorLevel,
     /// From its description.
     pub(super) is_upgrading_script: bool,
+    /// From the description of a script whose `merge` is built from rules.
+    pub(super) rule_fit: Option<FitTest>,
+    /// Likewise, unless 0.5.0 has packed it: a node of that release must get the same answers, for the same fuel.
+    pub(super) rule_layout: Option<Layout>,
 }
 
 impl Plugin {
@@ -186,6 +192,8 @@ impl Plugin {
             is_delta_whole: false,
             sight: ValidatorLevel::Bytes,
             is_upgrading_script: false,
+            rule_fit: None,
+            rule_layout: None,
         })
     }
 
