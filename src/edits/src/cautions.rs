@@ -29,6 +29,8 @@ pub enum CautionKind {
     RepeatedMember,
     /// Another save has given the field another value, and `latest` shows only one.
     RivalValue,
+    /// The same under `whole`.
+    RivalWhole,
     /// Another save has changed the field to the same number, as two increments would.
     SameNumber,
     /// Another save has added a different item with the same id.
@@ -178,7 +180,7 @@ impl<'s> Search<'s> {
         let own = &find(&node.values, self.dot)?.content;
         match own {
             FieldValue::Whole(_) if *layout == Layout::Whole && self.has_other_rival(node) => {
-                Some(CautionKind::RivalValue)
+                Some(CautionKind::RivalWhole)
             }
             FieldValue::Whole(Json::Array(_)) => (layout.is_undeclared()
                 && self.has_other_rival(node))
@@ -223,6 +225,10 @@ impl fmt::Display for Caution {
             CautionKind::RivalValue => write!(
                 f,
                 "another save has changed {path:.200} too, and only the later value is shown; compute a total when you read, or give the field a rule such as `same` or `maxTime`"
+            ),
+            CautionKind::RivalWhole => write!(
+                f,
+                "another save has changed {path:.200} too, and only the later value is shown"
             ),
             CautionKind::AddedTwice => write!(
                 f,

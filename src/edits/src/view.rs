@@ -18,6 +18,8 @@ pub struct View<'d, 'a> {
     /// One of those values has parts. A reader may unite them with another, so only a reader can tell what the field shows.
     pub(crate) has_rival_parts: bool,
     has_choices: bool,
+    /// How many more variants it may have under another rule.
+    pub(crate) chosen_away: usize,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,7 @@ impl<'d, 'a> View<'d, 'a> {
             has_rivals: chosen.is_some(),
             has_rival_parts: false,
             has_choices: chosen.is_some(),
+            chosen_away: chosen.map_or(0, |(_, choice)| choice.among.len() - 1),
         };
         let mut texts = BTreeSet::new();
         let mut splits = Vec::new();
@@ -100,6 +103,7 @@ impl<'d, 'a> View<'d, 'a> {
                         view.has_rivals |= part.has_rivals;
                         view.has_rival_parts |= part.has_rival_parts;
                         view.has_choices |= part.has_choices;
+                        view.chosen_away = view.chosen_away.max(part.chosen_away);
                     }
                     (
                         parts

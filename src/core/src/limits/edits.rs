@@ -20,10 +20,12 @@ pub const STAMPS_BYTES_MAX: usize = 16 * VALUE_BYTES_MAX;
 pub const FIELD_RIVALS_MAX: usize = 256;
 /// A save or a join costs the bytes of the stamps, times the rivals of a field or the deferred saves.
 pub const STAMPS_WORK_MAX: usize = 8 * VALUE_BYTES_MAX;
-/// All the variants of a document that a resolver is given.
+/// The variants of a document that a save may leave undecided.
 pub const VARIANTS_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
-/// The variants from whose answer a save takes the resolver's choices. Far beyond this, a reader leaves the oldest values out.
-pub const CHOSEN_VARIANTS_BYTES_MAX: usize = 2 * VARIANTS_BYTES_MAX;
+/// The same with the values that have lost, because a new rule is asked about them all.
+pub const UNCHOSEN_VARIANTS_BYTES_MAX: usize = 3 * VARIANTS_BYTES_MAX;
+/// The variants from whose answer a save takes the resolver's choices. Beyond this, a reader may have left the oldest values out.
+pub const CHOSEN_VARIANTS_BYTES_MAX: usize = UNCHOSEN_VARIANTS_BYTES_MAX + 2 * STAMPS_BYTES_FULL;
 /// Each value of a conflicting field earns a script's rules the fuel of so many bytes of input, however short it is.
 pub const CONFLICTING_VALUE_BYTES: usize = 64;
 /// A context has to name all of a document's actors, and has room for some more than these.

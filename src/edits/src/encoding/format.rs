@@ -67,6 +67,8 @@ pub struct StoredDocument {
     pub document_bytes: usize,
     /// How many variants a reader has to build.
     pub variants: usize,
+    /// The same under a rule that has chosen nothing yet, at most.
+    pub unchosen_variants: usize,
 }
 
 /// What stamps say about their document before they are decoded.

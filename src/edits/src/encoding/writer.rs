@@ -77,6 +77,7 @@ pub fn encode<'a>(
         stamps: writer.bytes,
         document_bytes,
         variants,
+        unchosen_variants: variants + view.map_or(0, |view| view.chosen_away),
     }
 }
 

@@ -284,7 +284,7 @@ function equality(advice, layout) {
 
 /** @type {(name: string) => string} */
 function needsEdits(name) {
-  return `\`${name}\` cannot tell which was saved later; only a bucket with \`--edits\` can, and not inside a function of your own`;
+  return `\`${name}\` cannot tell which was saved later; it works only in the resolver of a bucket with \`--edits\`, and not inside a function of your own`;
 }
 
 /** @type {Definition["join"]} */

@@ -3,6 +3,7 @@
 use super::{Desk, Held, rejection};
 use rejoin_core::bucket::{Binding, Policy};
 use rejoin_core::coordinator::request::{GetError, Rejection};
+use rejoin_core::limits::edits::UNCHOSEN_VARIANTS_BYTES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_core::previous_release::PreviousRelease;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
@@ -88,13 +89,23 @@ fn gauge_counts_a_document_while_its_conflict_is_open() {
 }
 
 #[test]
-fn many_old_values_do_not_fill_a_large_document() {
+fn large_document_takes_as_many_values_as_a_new_rule_can_be_asked_about() {
+    const BYTES: usize = 210_000;
     let (mut desk, first) = list();
-    desk.update(json!({ "text": "x".repeat(210_000) })).unwrap();
-    for n in (1..=100).rev() {
+    desk.update(json!({ "text": "x".repeat(BYTES) })).unwrap();
+    let values = UNCHOSEN_VARIANTS_BYTES_MAX / BYTES;
+    for n in 1..=values {
         desk.save(&first, json!({ "n": n })).unwrap();
     }
-    assert_eq!(desk.get().value["n"], 100);
+    let one_more = desk.save(&first, json!({ "n": -1 }));
+    assert_eq!(rejection(one_more), Rejection::KeyFull);
+    assert_eq!(desk.get().value["n"], values);
+    bind(&mut desk, "least");
+    desk.update(json!({ "tea": 1 })).unwrap();
+    desk.cluster.guest = Some(busy);
+    assert_eq!(desk.get().value["n"], 1);
+    desk.update(json!({ "n": 500 })).unwrap();
+    desk.save(&first, json!({ "n": -1 })).unwrap();
 }
 
 #[test]

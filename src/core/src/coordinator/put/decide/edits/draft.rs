@@ -20,7 +20,7 @@ use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::edits::{
     DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, FIELD_RIVALS_MAX, HOPELESS_DEFERRAL_MS,
     HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX, STAMPS_WORK_MAX,
-    VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
+    UNCHOSEN_VARIANTS_BYTES_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
 };
 use rejoin_edits::{
     Document, DocumentEdit, DocumentError, Layout, Save, Saved, SeenSaves, StoredDocument,
@@ -30,6 +30,8 @@ use rejoin_json::Json;
 use std::sync::Arc;
 
 const UNKNOWN_DOCUMENT: &str = "too few replicas can tell whether the document exists; the save takes effect when it arrives, and never if it was deleted. With the role `plugin`, `rejoin explain` shows the save";
+
+const TOO_MANY_VALUES: &str = "a field has too many concurrent values for a document of this size; `rejoin explain` names it; get the document, and change or remove that field, which replaces them all";
 
 /// A version that the validator has yet to see.
 #[derive(Debug)]
@@ -44,7 +46,7 @@ pub struct Draft {
     /// It has a change that need not show in the document, where no validator can see it.
     pub has_hidden_change: bool,
     pub warnings: Vec<Warning>,
-    /// What a reader has to build and give to the resolver. None for a save that only removes, which a full key accepts too.
+    /// What a reader has to build and give to the resolver. None unless the save adds a concurrent value.
     variants_bytes: Option<usize>,
 }
 
@@ -57,9 +59,7 @@ impl Draft {
 
     pub fn check_variants(&self) -> Result<(), PutError> {
         if self.variants_bytes > Some(VARIANTS_BYTES_MAX) {
-            return Err(full(
-                "a field has too many concurrent values for a document of this size; `rejoin explain` names it; get the document, and change that field, with all siblings in `from`",
-            ));
+            return Err(full(TOO_MANY_VALUES));
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ impl<'a> Drafting<'a> {
         // It is a tombstone, which is collected if the document never arrives.
         let awaits_document = to.is_some() && stored.value.is_none();
         Ok(Some(Draft {
-            variants_bytes: (saved.crowd > 0).then_some(stored.variants * stored.document_bytes),
+            variants_bytes: (saved.crowd > 1).then_some(stored.variants * stored.document_bytes),
             version: self.version(stored)?,
             own_context: document.seen_after(seen, dot).into(),
             is_behind,
@@ -398,6 +398,8 @@ impl<'a> Drafting<'a> {
             Err(full(
                 "too many writers have added or set the same field without seeing each other; get the document, and change that field in a save with `from`; a save without `from` adds every field again, so to overwrite a document, put it with the condition if-present",
             ))
+        } else if stored.unchosen_variants * bytes > UNCHOSEN_VARIANTS_BYTES_MAX {
+            Err(full(TOO_MANY_VALUES))
         } else if self.object.actors() > DOCUMENT_ACTORS_MAX {
             Err(full(
                 "too many node processes have written it; copy it to another key",
