@@ -229,6 +229,17 @@ async fn union_of_thousands_of_numbers_fits_the_default_fuel() {
     assert_eq!(merged, Vec::from_iter(0..3_000));
 }
 
+#[tokio::test]
+async fn negative_64_bit_integer_is_compared_by_its_value() {
+    let script = Loaded::new(r#"export { max as merge } from "rejoin";"#).await;
+    let large = "-9999999999999999";
+    for (lesser, greater) in [(large, "-9999999999"), (large, "-1.5"), ("-1e30", large)] {
+        for (first, second) in [(lesser, greater), (greater, lesser)] {
+            assert_eq!(script.merge(first, second).as_deref(), Ok(greater));
+        }
+    }
+}
+
 /// Canonical JSON, so that an unchanged document has unchanged bytes.
 fn awkward(rng: &mut ChaCha8Rng, depth: u32) -> String {
     const SCALARS: [&str; 18] = [
