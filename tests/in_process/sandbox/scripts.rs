@@ -229,6 +229,18 @@ async fn union_of_thousands_of_numbers_fits_the_default_fuel() {
     assert_eq!(merged, Vec::from_iter(0..3_000));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_is_not_blamed_for_keeping_numbers_whose_units_are_in_doubt() {
+    let script = Loaded::new(
+        r#"import { newest } from "rejoin";
+        export const merge = newest("cents");
+        export const examples = [{ cents: 90000000000 }, { cents: 110000000000 }, { cents: 9000000000000 }];"#,
+    )
+    .await;
+    let report = tokio::task::block_in_place(|| examine_upload(&script.library, &script.admitted));
+    assert_eq!(report.unwrap().finding(), None);
+}
+
 #[tokio::test]
 async fn negative_64_bit_integer_is_compared_by_its_value() {
     let script = Loaded::new(r#"export { max as merge } from "rejoin";"#).await;

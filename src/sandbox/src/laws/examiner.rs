@@ -20,6 +20,9 @@ use rejoin_core::reconcile::update::{TypeRefusal, Update};
 use rejoin_core::reconcile::verdict::{NULL_RESULT, Verdict, check_resolution};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Part of the reason with which `max`, `min` and `newest` keep two numbers (`plugins/script/rules/rules.js`).
+const UNIT_DOUBT: &str = " times in different units; ";
+
 /// Whoever runs plugins.
 pub trait GuestRunner {
     /// Asks one, on this thread. Also returns the whole cost of the call in fuel, the start of the instance included.
@@ -135,6 +138,8 @@ pub struct Examiner<'a> {
     has_met_a_limit: bool,
     /// A law was broken only with bytes that a typed bucket does not store.
     pub has_excused: bool,
+    /// The last merge that was answered has kept its siblings with `UNIT_DOUBT`.
+    has_doubted_units: bool,
     /// Fuel of each call that was answered.
     pub fuels: Vec<u64>,
     /// If set, records the siblings and the outcome of each merge.
@@ -158,6 +163,7 @@ impl<'a> Examiner<'a> {
             fuel_left: 0,
             has_met_a_limit: false,
             has_excused: false,
+            has_doubted_units: false,
             fuels: Vec::new(),
             calls: None,
             known: BTreeMap::new(),
@@ -294,6 +300,10 @@ impl<'a> Examiner<'a> {
                 ..
             }
         );
+        self.has_doubted_units = matches!(
+            &answer,
+            Answer::Resolved { resolution: Resolution::KeepSiblings(reason), .. } if reason.contains(UNIT_DOUBT)
+        );
         let value_bytes_max = self.candidate.value_bytes_max;
         let outcome = match check_resolution(answer, &binding, siblings, value_bytes_max) {
             Verdict::One { version, .. } => TrialOutcome::One(Version {
@@ -304,6 +314,17 @@ impl<'a> Examiner<'a> {
             Verdict::Siblings { reason } => TrialOutcome::Failed(reason),
         };
         Ok(TrialOutcome::Priced(Box::new(outcome), fuel))
+    }
+
+    /// Whether a rule keeps the siblings in this order because it cannot tell the units of two times.
+    pub fn doubts_units(
+        &mut self,
+        frame: &Frame,
+        siblings: &[Version],
+    ) -> Result<bool, CheckAbort> {
+        self.has_doubted_units = false;
+        self.resolve_anew(frame, siblings)?;
+        Ok(self.has_doubted_units)
     }
 
     /// What the plugin's upcaster makes of a value; `None` if it fails.

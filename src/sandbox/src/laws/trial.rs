@@ -104,10 +104,20 @@ fn commutative(
     frame: &Frame,
     siblings: &[Version],
 ) -> Result<Finding, CheckAbort> {
-    let expected = examiner.resolve_as_given(frame, &canonical(siblings.to_vec()))?;
+    let sorted = canonical(siblings.to_vec());
+    let expected = examiner.resolve_as_given(frame, &sorted)?;
     let got = examiner.resolve_as_given(frame, siblings)?;
     if expected == got {
         return Ok(Finding::Holds);
+    }
+    // Two numbers whose units are in doubt never meet if a third beats one of them first. That result is right in any unit.
+    for (outcome, order) in [(&expected, &sorted[..]), (&got, siblings)] {
+        if siblings.len() > 2
+            && *outcome == TrialOutcome::Kept
+            && examiner.doubts_units(frame, order)?
+        {
+            return Ok(Finding::Unchecked);
+        }
     }
     reconsider(examiner, frame, Finding::Broken { expected, got })
 }
