@@ -4,8 +4,9 @@
 //! one dot at most. A log is right if it is right for some such assignment.
 
 use super::log::{Dots, Entry, Fate, Health, Log, View, Write};
-use crate::checker::edits::{Fault, History, Saves};
+use crate::checker::edits::{Fault, History, Saves, Shape};
 use crate::checker::request::Condition;
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,7 +167,16 @@ impl<'l> Replay<'l> {
             }
             _ if *health == Health::Doubtful => true,
             Fate::Invalid => true,
-            Fate::Conflict => self.log.setting.is_guarded && self.log.setting.may_have_siblings(),
+            Fate::Conflict => {
+                let setting = self.log.setting;
+                let [siblings, from] = [settled, from].map(|view| Vec::from_iter(&view.documents));
+                let overlooks = |to| overlooks_sibling(setting.shape(), &siblings, &from, to);
+                // Beside other writes, `settled` may lack the conflict.
+                setting.may_have_siblings()
+                    && (setting.is_guarded
+                        || *health == Health::Busy
+                        || write.to.as_ref().is_some_and(overlooks))
+            }
             Fate::Gone | Fate::Changed if *health == Health::Busy => true,
             Fate::Gone => {
                 let shown = self.saves(&from.dots);
@@ -227,4 +237,21 @@ impl<'l> Replay<'l> {
         self.numbers.insert(dot, number);
         number
     }
+}
+
+/// Whether a save changes an undecided field, of whose values its `from` lacks one.
+fn overlooks_sibling(shape: Shape, siblings: &[&Value], from: &[&Value], to: &Value) -> bool {
+    if from.iter().all(|old| *old == to) || siblings.iter().all(|other| *other == siblings[0]) {
+        return false;
+    }
+    let rivals: Option<Vec<_>> = siblings.iter().map(|it| shape.parts(it)).collect();
+    let Some((rivals, new)) = rivals.zip(shape.parts(to)) else {
+        return siblings.iter().any(|value| !from.contains(value));
+    };
+    let old = Vec::from_iter(from.iter().filter_map(|it| shape.parts(it)));
+    new.into_iter().any(|(name, to)| {
+        let [siblings, from] = [&rivals, &old]
+            .map(|all| Vec::from_iter(all.iter().filter_map(|parts| parts.get(name).copied())));
+        overlooks_sibling(shape.part(name), &siblings, &from, to)
+    })
 }
