@@ -171,11 +171,8 @@ impl<'l> Replay<'l> {
                 let setting = self.log.setting;
                 let [siblings, from] = [settled, from].map(|view| Vec::from_iter(&view.documents));
                 let overlooks = |to| overlooks_sibling(setting.shape(), &siblings, &from, to);
-                // Beside other writes, `settled` may lack the conflict.
                 setting.may_have_siblings()
-                    && (setting.is_guarded
-                        || *health == Health::Busy
-                        || write.to.as_ref().is_some_and(overlooks))
+                    && (setting.is_guarded || write.to.as_ref().is_some_and(overlooks))
             }
             Fate::Gone | Fate::Changed if *health == Health::Busy => true,
             Fate::Gone => {
