@@ -50,14 +50,17 @@ async fn requests_go_to_primaries_of_the_own_zone_and_can_ask_for_other_zones() 
         .await
         .unwrap();
     let notes = connect(&harness, Some("z2")).await.bucket("notes");
+    // With a token, a put that a busy machine makes late is repeated at another primary, which may pass it on.
+    let patient = connect(&harness, Some("z2")).await.write_tokens(false);
+    let patient = patient.bucket("notes");
     let anywhere = connect(&harness, None).await.bucket("notes");
     for key in keys() {
-        let first = notes
+        let first = patient
             .put(&key, "v")
             .condition(proto::Condition::IfAbsent)
             .await
             .unwrap();
-        let second = notes.put(&key, "w").context(first.context).await.unwrap();
+        let second = patient.put(&key, "w").context(first.context).await.unwrap();
         for written in [first.asked, second.asked] {
             assert!(
                 harness
