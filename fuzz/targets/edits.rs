@@ -105,6 +105,7 @@ fn saved<'a>(
                 at_ms: 7,
                 seen: &seen,
                 has_rule_changed: true,
+                is_ordered: false,
             },
             edit,
             layout,

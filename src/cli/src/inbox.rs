@@ -23,8 +23,27 @@ pub async fn run(command: InboxCommand, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let format = server.format();
     match command {
-        InboxCommand::List { bucket, age_ms_min } => {
-            list(bucket, age_ms_min, &connection, format).await?
+        InboxCommand::List {
+            bucket,
+            age_ms_min,
+            discarded,
+        } => {
+            let request = |discarded| proto::InboxListRequest {
+                bucket: bucket.clone(),
+                age_ms_min,
+                discarded,
+                ..Default::default()
+            };
+            if !discarded && list(request(false), &connection, format).await? == 0 {
+                format.note("no unresolved conflicts");
+            }
+            // A program that reads JSON takes each line for a conflict.
+            if discarded || !matches!(format, Format::Json) {
+                let count = list(request(true), &connection, format).await?;
+                if discarded && count == 0 {
+                    format.note("no discarded changes");
+                }
+            }
         }
         InboxCommand::Watch { bucket, limit } => {
             watch(&bucket, limit.unwrap_or(u64::MAX), &connection, server).await?
@@ -66,37 +85,33 @@ pub async fn run(command: InboxCommand, server: &Server) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns how many entries it has printed.
 async fn list(
-    bucket: String,
-    age_ms_min: u64,
+    mut request: proto::InboxListRequest,
     connection: &Connection,
     format: Format,
-) -> anyhow::Result<()> {
-    let mut request = proto::InboxListRequest {
-        bucket,
-        age_ms_min,
-        ..Default::default()
-    };
-    let mut is_empty = true;
+) -> anyhow::Result<usize> {
+    let mut count = 0;
     loop {
         let page = connection
             .inbox()
             .list(connection.request(request.clone()))
             .await?
             .into_inner();
-        is_empty &= page.conflicts.is_empty();
-        for conflict in &page.conflicts {
+        // A node of 0.5.0 answers either request with the conflicts.
+        for conflict in page.conflicts.iter().filter(|_| !request.discarded) {
             format.print(&ConflictView::new(conflict));
+            count += 1;
+        }
+        for change in &page.discarded {
+            format.print(&DiscardedView::new(change));
+            count += 1;
         }
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() || streams::is_closed() {
-            break;
+            return Ok(count);
         }
     }
-    if is_empty {
-        format.note("no unresolved conflicts");
-    }
-    Ok(())
 }
 
 /// Follows every member that can be reached now. Ends with an error when one of their streams does.
@@ -189,6 +204,15 @@ views! {
         claim: Option<ClaimView> = (!conflict.claimed_by.is_empty()).then(|| ClaimView::new(conflict)),
     }
 
+    struct DiscardedView from (change: &proto::DiscardedChange) {
+        #[serde(flatten)]
+        key: BytesView = BytesView::key(&change.key),
+        path: String,
+        value: String,
+        cause: &'static str = if change.is_voided { "voided" } else { "overruled" },
+        age_ms: u64,
+    }
+
     struct ClaimView from (conflict: &proto::Conflict) {
         owner: String = conflict.claimed_by.clone(),
         left_ms: u64 = conflict.claim_left_ms,
@@ -222,6 +246,15 @@ impl Display for ConflictView {
             write!(f, "  claimed by {owner} for {left}")?;
         }
         write!(f, "  {}", one_line(&self.reason))
+    }
+}
+
+impl Display for DiscardedView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self { key, cause, .. } = self;
+        let (path, value) = (one_line(&self.path), one_line(&self.value));
+        let age = duration(self.age_ms);
+        write!(f, "{key}  {cause}  {age} old  {path} = {value}")
     }
 }
 

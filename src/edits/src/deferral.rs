@@ -7,6 +7,7 @@
 
 use crate::node::{FieldNode, GROUND, Intent, Stamp, dots, has};
 use crate::seen::{SaveDot, SeenSaves};
+use crate::twins;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::rc::Rc;
@@ -29,32 +30,29 @@ struct Descent<'d> {
     known: Rc<[SaveDot]>,
 }
 
-struct Progress<'d> {
-    clock: &'d SeenSaves,
-    deferred: &'d BTreeMap<SaveDot, Deferral>,
-}
-
-/// Carries out the deferred saves whose dots are in `range`.
-pub fn carry_out(
-    root: &mut FieldNode,
-    clock: &SeenSaves,
-    deferred: &BTreeMap<SaveDot, Deferral>,
-    range: impl RangeBounds<SaveDot>,
-) {
-    let ground: Rc<[SaveDot]> = [GROUND].into();
-    let saves = deferred.range(range).map(|(dot, deferral)| {
-        let descent = Descent {
-            seen: &deferral.seen,
-            covered: Rc::clone(&ground),
-            shown: Rc::clone(&ground),
-            known: Rc::clone(&ground),
-        };
-        (*dot, descent)
-    });
-    Progress { clock, deferred }.descend(root, &saves.collect());
+pub struct Progress<'d> {
+    pub clock: &'d SeenSaves,
+    pub deferred: &'d BTreeMap<SaveDot, Deferral>,
+    /// It carries out a single save, which follows all others of its key.
+    pub is_ordered: bool,
 }
 
 impl Progress<'_> {
+    /// Carries out the deferred saves whose dots are in `range`.
+    pub fn carry_out(&self, root: &mut FieldNode, range: impl RangeBounds<SaveDot>) {
+        let ground: Rc<[SaveDot]> = [GROUND].into();
+        let saves = self.deferred.range(range).map(|(dot, deferral)| {
+            let descent = Descent {
+                seen: &deferral.seen,
+                covered: Rc::clone(&ground),
+                shown: Rc::clone(&ground),
+                known: Rc::clone(&ground),
+            };
+            (*dot, descent)
+        });
+        self.descend(root, &saves.collect());
+    }
+
     /// All saves find what they have seen before any of it goes, so their order does not matter.
     fn descend(&self, node: &mut FieldNode, saves: &BTreeMap<SaveDot, Descent>) {
         let mut saves = BTreeMap::from_iter(
@@ -73,6 +71,11 @@ impl Progress<'_> {
         let mut removed = Vec::new();
         let mut replaced = Vec::new();
         saves.retain(|dot, save| match node.intents[dot].clone() {
+            Intent::Add if self.is_ordered => false,
+            Intent::Remove if self.is_ordered && !save.shown.is_empty() => {
+                twins::remove(node, save.seen);
+                false
+            }
             Intent::Add => {
                 removed.extend_from_slice(&save.known);
                 false
@@ -84,6 +87,9 @@ impl Progress<'_> {
             Intent::Replace => {
                 let served = Rc::clone(&save.covered);
                 save.step(*dot, &node.values);
+                if self.is_ordered {
+                    save.shown = twins::replace(node, (*dot, save.seen), &save.shown).into();
+                }
                 replaced.extend(
                     node.set_aside(&save.shown, &served, |old| self.awaits_only(old, save.seen)),
                 );

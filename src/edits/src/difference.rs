@@ -9,6 +9,7 @@ use crate::node::{Addition, FieldNode, FieldValue, Intent, MemberMove, Stamp, in
 use crate::order;
 use crate::resplit;
 use crate::seen::{SaveDot, SeenSaves};
+use crate::twins;
 use rejoin_json::Json;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -54,6 +55,7 @@ pub struct SaveDifference<'s> {
     /// The writer has seen exactly the saves that the document has.
     pub is_current: bool,
     pub has_rule_changed: bool,
+    pub is_ordered: bool,
     /// Set once a member has been moved, which leaves no intent.
     pub has_moved: Cell<bool>,
 }
@@ -176,6 +178,12 @@ impl SaveDifference<'_> {
             self.add(node, Addition::Implied, value.clone(), position);
         }
         insert(&mut node.values, self.stamp(value));
+        if self.is_ordered {
+            twins::take_over(node, (self.dot, self.seen), from);
+            if let Some(split) = position.layout.split().filter(|_| !is_conversion) {
+                twins::unite_containers(node, self.dot, &split);
+            }
+        }
         Ok(is_implied)
     }
 

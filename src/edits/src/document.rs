@@ -5,22 +5,24 @@
 use crate::cautions::{Caution, Cautions};
 use crate::choices;
 use crate::defaults::{self, SuppliedField};
-use crate::deferral::{Deferral, carry_out};
+use crate::deferral::{Deferral, Progress};
 use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
 use crate::encoding::{self, Damaged, StampsHeader, StoredDocument};
-use crate::hidden::has_hidden_change;
 use crate::join::join;
 use crate::layout::Layout;
+use crate::losses::{Losses, LostChange};
 use crate::node::{
     Addition, FieldNode, FieldValue, GROUND, Stamp, dots, find, has, insert, supports,
 };
+use crate::overruled::{OverruledSearch, is_old_conflict};
 use crate::resplit;
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use crate::undecided::overlooked;
 use crate::view::View;
 use rejoin_json::Json;
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
 
 /// The default has had no save.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -40,6 +42,8 @@ pub struct Save<'s> {
     pub seen: &'s SeenSaves,
     /// Earlier saves may have had another layout. Otherwise what looks like a conversion has taken the place of `null`.
     pub has_rule_changed: bool,
+    /// It follows all other saves of its key, and a validator judges its result.
+    pub is_ordered: bool,
 }
 
 /// What a save came to.
@@ -52,8 +56,8 @@ pub struct Saved {
     /// The most concurrent additions or values in a field that it has written or moved; 0 if it only removes.
     pub crowd: usize,
     pub cautions: Vec<Caution>,
-    /// It adds or sets something that the document has already, or removes something that stays.
-    pub has_hidden_change: bool,
+    /// The first of the values that it has dropped unseen.
+    pub lost: Vec<LostChange>,
 }
 
 impl<'a> Document<'a> {
@@ -153,19 +157,43 @@ impl<'a> Document<'a> {
             .any(|addition| seen.covers(addition.dot))
     }
 
-    /// The result follows the rule of `self`, and is stored only as a part of a save.
-    pub fn join(&mut self, mut other: Self) {
+    /// The result follows the rule of `self`, and is stored only as a part of a save. Returns the changes that the join voids.
+    pub fn join(&mut self, mut other: Self) -> Vec<LostChange> {
         other.follow_rule(self.header.rule);
         self.header.is_renewed |= other.header.is_renewed;
         let clocks = [&self.clock, &other.clock];
         resplit::unite_diverged(&mut self.root, &mut other.root, clocks);
         join(&mut self.root, other.root, clocks);
-        self.deferred.extend(other.deferred);
+        self.join_deferrals(other.deferred, &other.clock);
         for (actor, counter) in other.clock.clock {
             self.clock.advance(SaveDot { actor, counter });
         }
-        carry_out(&mut self.root, &self.clock, &self.deferred, ..);
-        self.prune();
+        self.carry_out(.., false);
+        let removers = Vec::from_iter(self.deferred.values().map(|it| it.seen.clone()));
+        self.prune_noting(|dot| removers.iter().any(|seen| seen.covers(dot)))
+            .changes
+    }
+
+    /// What one side has found to be a false claim, or has stopped waiting for, the other does not bring back.
+    fn join_deferrals(&mut self, mut theirs: BTreeMap<SaveDot, Deferral>, their_clock: &SeenSaves) {
+        self.deferred.retain(|dot, mine| match theirs.remove(dot) {
+            Some(same) => {
+                mine.seen.restrict_to(&same.seen);
+                true
+            }
+            None => !their_clock.covers(*dot),
+        });
+        theirs.retain(|dot, _| !self.clock.covers(*dot));
+        self.deferred.extend(theirs);
+    }
+
+    fn carry_out(&mut self, saves: impl RangeBounds<SaveDot>, is_ordered: bool) {
+        let progress = Progress {
+            clock: &self.clock,
+            deferred: &self.deferred,
+            is_ordered,
+        };
+        progress.carry_out(&mut self.root, saves);
     }
 
     /// After an error, the document must not be used.
@@ -180,7 +208,12 @@ impl<'a> Document<'a> {
             at_ms,
             seen,
             has_rule_changed,
+            is_ordered,
         } = save;
+        // These saves came first, so their writers cannot have seen this one, whatever their contexts claim.
+        for deferral in self.deferred.values_mut() {
+            deferral.seen.end_before(dot);
+        }
         let is_current = seen.includes(&self.clock) && self.clock.includes(seen);
         let difference = SaveDifference {
             dot,
@@ -188,6 +221,7 @@ impl<'a> Document<'a> {
             seen,
             is_current,
             has_rule_changed,
+            is_ordered,
             has_moved: Cell::new(false),
         };
         difference.note(&mut self.root, edit, layout)?;
@@ -199,7 +233,6 @@ impl<'a> Document<'a> {
         self.clock.advance(dot);
         let cautions = Cautions::new(&self.root, dot, seen, edit.to, layout);
         let mut saved = Saved {
-            has_hidden_change: has_hidden_change(&self.root, dot, seen, layout),
             crowd: has_moved.into(),
             ..Saved::default()
         };
@@ -211,12 +244,13 @@ impl<'a> Document<'a> {
                     seen: seen.clone(),
                 },
             );
-            carry_out(&mut self.root, &self.clock, &self.deferred, dot..=dot);
+            self.carry_out(dot..=dot, is_ordered);
             report(&self.root, dot, "", &mut saved);
         }
-        let dropped = self.prune();
-        saved.has_dropped_unseen = dropped.iter().any(|dropped| !seen.covers(*dropped));
-        saved.cautions = cautions.finish(&dropped);
+        let losses = self.prune_noting(|dot| seen.covers(dot));
+        saved.has_dropped_unseen = !losses.saves.is_empty();
+        saved.cautions = cautions.finish(&losses.saves);
+        saved.lost = losses.changes;
         resplit::adopt_united(&mut self.root, dot, at_ms, layout, false)
             .map_err(|path| DocumentError::Resplit { path })?;
         self.root.drop_spent_additions();
@@ -276,12 +310,53 @@ impl<'a> Document<'a> {
         self.root.drop_spent_additions();
     }
 
-    fn prune(&mut self) -> BTreeSet<SaveDot> {
+    /// The concurrent values that have lost to `shown`, which a reader has got of this document.
+    pub fn overruled(&mut self, shown: &Json, layout: &Layout) -> Vec<LostChange> {
+        self.find_overruled(shown, layout, None)
+    }
+
+    /// Whether a field has a conflict whose values were all saved before this time.
+    pub fn has_old_conflict(&self, before_ms: u64) -> bool {
+        let mut is_found = false;
+        (self.root).visit(&mut |node| is_found |= is_old_conflict(node, before_ms));
+        is_found
+    }
+
+    /// Leaves such fields only the value that they have in `shown`, and returns the others. A save has to follow.
+    pub fn end_old_conflicts(
+        &mut self,
+        shown: &Json,
+        layout: &Layout,
+        before_ms: u64,
+    ) -> Vec<LostChange> {
+        self.find_overruled(shown, layout, Some(before_ms))
+    }
+
+    fn find_overruled(
+        &mut self,
+        shown: &Json,
+        layout: &Layout,
+        ends_before_ms: Option<u64>,
+    ) -> Vec<LostChange> {
+        self.root.open_concurrent(layout);
+        let mut search = OverruledSearch {
+            ends_before_ms,
+            losses: Losses::default(),
+        };
+        search.visit(&mut self.root, &[GROUND], shown, layout);
+        search.losses.changes
+    }
+
+    fn prune(&mut self) {
+        self.prune_noting(|_| true);
+    }
+
+    fn prune_noting(&mut self, is_seen: impl Fn(SaveDot) -> bool) -> Losses {
         self.deferred
             .retain(|_, deferral| !self.clock.includes(&deferral.seen));
-        let mut dropped = BTreeSet::new();
-        self.root.prune(&[GROUND], &self.deferred, &mut dropped);
-        dropped
+        let mut losses = Losses::default();
+        (self.root).prune(&[GROUND], &self.deferred, &is_seen, &mut losses);
+        losses
     }
 }
 

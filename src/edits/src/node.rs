@@ -5,9 +5,10 @@
 //! Invariant: after `prune`, each stamp rests on one that is still there, or its save is deferred.
 
 use crate::layout::{Layout, Name, Split};
+use crate::losses::{LossCause, Losses};
 use crate::seen::{SaveActor, SaveDot};
 use rejoin_json::Json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// What the additions of the whole document rest on.
@@ -285,12 +286,13 @@ impl<'a> FieldNode<'a> {
         }
     }
 
-    /// Drops what rests on nothing, and the traces of saves that are no longer deferred. Notes whose values went.
+    /// Drops what rests on nothing, and the traces of saves that are no longer deferred. Notes the values that went unseen.
     pub fn prune(
         &mut self,
         containers: &[SaveDot],
         deferred: &BTreeMap<SaveDot, impl Sized>,
-        dropped: &mut BTreeSet<SaveDot>,
+        is_seen: &impl Fn(SaveDot) -> bool,
+        losses: &mut Losses,
     ) {
         let is_deferred = |dot: &SaveDot| deferred.contains_key(dot);
         self.intents.retain(|dot, _| is_deferred(dot));
@@ -302,7 +304,12 @@ impl<'a> FieldNode<'a> {
                 |dot| find(&self.additions, dot).is_some(),
                 is_deferred,
             );
-            dropped.extend((!stays && !stamp.is_spare()).then_some(stamp.dot));
+            if !stays && !stamp.is_spare() && !is_seen(stamp.dot) {
+                losses.saves.insert(stamp.dot);
+                if let FieldValue::Whole(json) = &stamp.content {
+                    losses.note(json, stamp.at_ms, LossCause::Voided);
+                }
+            }
             stays
         });
         if !self.children.is_empty() {
@@ -315,7 +322,9 @@ impl<'a> FieldNode<'a> {
             let awaits_move = (self.children.iter())
                 .any(|child| child.moved.is_some_and(|moved| is_deferred(&moved.dot)));
             self.children.retain_mut(|child| {
-                child.prune(&values, deferred, dropped);
+                let first = losses.changes.len();
+                child.prune(&values, deferred, is_seen, losses);
+                losses.nest(first, &child.name);
                 awaits_move
                     || !(child.additions.is_empty()
                         && child.values.is_empty()

@@ -50,6 +50,28 @@ impl SeenSaves {
             .insert(dot.actor, dot.counter.max(self.count_of(dot.actor)));
     }
 
+    /// Covers neither this save nor a later one of its actor.
+    pub(crate) fn end_before(&mut self, dot: SaveDot) {
+        if let Some(count) = self.clock.get_mut(&dot.actor) {
+            *count = dot.counter.saturating_sub(1).min(*count);
+        }
+        (self.dots).retain(|own| own.actor != dot.actor || own.counter < dot.counter);
+    }
+
+    /// Covers only what `other` covers too.
+    pub(crate) fn restrict_to(&mut self, other: &Self) {
+        for (actor, count) in &mut self.clock {
+            *count = other.count_of(*actor).min(*count);
+        }
+        self.dots.retain(|dot| other.covers(*dot));
+    }
+
+    /// Forgets the actors of which `known` has no save.
+    pub fn keep_actors_of(&mut self, known: &Self) {
+        self.clock.retain(|actor, _| known.count_of(*actor) > 0);
+        self.dots.retain(|dot| known.count_of(dot.actor) > 0);
+    }
+
     pub(crate) fn count_of(&self, actor: SaveActor) -> u64 {
         self.clock.get(&actor).copied().unwrap_or(0)
     }

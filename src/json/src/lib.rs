@@ -6,6 +6,7 @@
 //! Invariant: two values are equal exactly if they differ only in white space, escapes, the order of fields or the notation of numbers.
 
 mod decimal;
+mod fingerprint;
 mod kinds;
 mod parser;
 mod tree;

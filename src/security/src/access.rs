@@ -54,6 +54,7 @@ pub struct Access {
     watched: Option<Watched>,
     pub audit: Option<Audit>,
     pub strangers: RejectedConnections,
+    pub is_for_development: bool,
     /// Indexed like `AccessRefusal::REASONS`.
     denied: [AtomicU64; AccessRefusal::REASONS.len()],
     looks_failed: AtomicU64,
@@ -102,6 +103,7 @@ impl Access {
             watched,
             audit: log,
             strangers: RejectedConnections::default(),
+            is_for_development: false,
             denied: Default::default(),
             looks_failed: AtomicU64::new(0),
         };
@@ -119,6 +121,7 @@ impl Access {
             watched: None,
             audit: None,
             strangers: RejectedConnections::default(),
+            is_for_development: false,
             denied: Default::default(),
             looks_failed: AtomicU64::new(0),
         }
@@ -127,6 +130,11 @@ impl Access {
     /// Whether callers must authenticate.
     pub fn is_guarded(&self) -> bool {
         self.watched.is_some()
+    }
+
+    /// Whether the token `as:NAME` names a caller, so that a test can try its validator.
+    pub fn takes_names_on_trust(&self) -> bool {
+        self.is_for_development && !self.is_guarded()
     }
 
     /// Identifies the caller by the `authorization` header or the connection's certificate. The header takes precedence: a wrong
@@ -142,7 +150,9 @@ impl Access {
             remote: connection.remote,
         };
         let Some(watched) = &self.watched else {
-            return Ok(of("".into(), Proof::Nothing));
+            let header = authorization.next().filter(|_| self.takes_names_on_trust());
+            let name = header.and_then(claimed_name).unwrap_or_default();
+            return Ok(of(name.into(), Proof::Nothing));
         };
         let access_list = watched.access_list();
         let (header, another) = (authorization.next(), authorization.next());
@@ -375,7 +385,16 @@ fn access_list_of(file: &Path, read: io::Result<Vec<u8>>) -> Result<AccessList, 
 
 /// The hash of the token in `Bearer <token>`; none if the header is anything else.
 fn bearer(header: &[u8]) -> Option<TokenHash> {
+    token_in(header).map(TokenHash::of)
+}
+
+/// Any other token may be a secret, and names nobody.
+fn claimed_name(header: &[u8]) -> Option<&str> {
+    str::from_utf8(token_in(header)?).ok()?.strip_prefix("as:")
+}
+
+fn token_in(header: &[u8]) -> Option<&[u8]> {
     let (scheme, token) = header.split_at_checked("Bearer ".len())?;
     let is_bearer = header.len() <= CREDENTIAL_BYTES_MAX && scheme.eq_ignore_ascii_case(b"Bearer ");
-    is_bearer.then(|| TokenHash::of(token.trim_ascii()))
+    is_bearer.then(|| token.trim_ascii())
 }

@@ -1,6 +1,6 @@
 //! The caller of a request, and the reasons to refuse a request.
 //!
-//! Invariant: a caller with a name has proven it; a caller without a name may do only what needs no authentication.
+//! Invariant: outside development, a caller with a name has proven it; a caller without a name may do only what needs no authentication.
 
 use crate::roles::Role;
 use crate::tokens::TokenHash;

@@ -124,7 +124,7 @@ reasons! {
         ObjectTooLarge = "OBJECT_TOO_LARGE", [ResourceExhausted], [NotStored], "The key's siblings would exceed their limit, 48 MiB in total.", "Get the key, and put one value with its context.";
         BadName = "BAD_NAME", [InvalidArgument], [NotStored], "A bucket name, node name or key is empty, too long or malformed.", "Fix the name.";
         BadValue = "BAD_VALUE", [InvalidArgument], [NotStored], "The value, its content type or its metadata exceeds a limit.", "Send less.";
-        BadContext = "BAD_CONTEXT", [InvalidArgument], [NotStored], "The context is damaged, belongs to another key, or is an empty header of a delete.", "Pass the context of this key unchanged.";
+        BadContext = "BAD_CONTEXT", [InvalidArgument], [NotStored], "The context is damaged, belongs to another key, or is an empty header of a delete. Or the `from` of a save is not the document that its context came with.", "Pass the context of this key unchanged, and its document as you received it.";
         BadQuorum = "BAD_QUORUM", [InvalidArgument], [NotStored], "`r`, `w`, `pr`, `pw` or `dw` is out of range.", "Stay within the bucket's N.";
         BadAck = "BAD_ACK", [InvalidArgument], [NotStored], "`ack` has an unknown value.", "Use durable or buffered.";
         NotDurable = "NOT_DURABLE", [InvalidArgument], [NotStored], "The node keeps its data in memory only, or does not run on Linux.", "Ask for buffered, without `dw`.";
@@ -163,7 +163,7 @@ reasons! {
         Audit = "AUDIT", [Unavailable], [NotStored], Elsewhere, "The request must be audited, and the audit log cannot be written.", "Free space for the log, or use another node.";
     }
     "Transport" {
-        MessageTooLarge = "MESSAGE_TOO_LARGE", [OutOfRange], [NotStored], "A request message exceeds 2 MiB (3 MiB in `Kv`), or an HTTP body its limit.", "Send less, or use smaller chunks.";
+        MessageTooLarge = "MESSAGE_TOO_LARGE", [OutOfRange], [NotStored], "A request message exceeds 2 MiB (4 MiB in `Kv`), or an HTTP body its limit.", "Send less, or use smaller chunks.";
         BadMessage = "BAD_MESSAGE", [InvalidArgument], [NotStored, Unknown], "The bytes are not a message of this method.", "Regenerate the client from the current protos.";
         BadDeadline = "BAD_DEADLINE", [InvalidArgument], [NotStored], "`grpc-timeout` is malformed or 0.", "Give at least 1 ms, or none.";
         NotSupported = "NOT_SUPPORTED", [Unimplemented], [NotStored], "The request uses an unsupported feature, such as a compression.", "Turn it off.";

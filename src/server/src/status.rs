@@ -254,6 +254,7 @@ fn of_rejection(kind: Rejection) -> (Code, Reason) {
         Rejection::RequestIdReused => (Code::InvalidArgument, Reason::RequestIdReused),
         Rejection::RequestIdForgotten => (Code::FailedPrecondition, Reason::RequestIdForgotten),
         Rejection::Conflict => (Code::Aborted, Reason::WriteConflict),
+        Rejection::BadContext => (Code::InvalidArgument, Reason::BadContext),
         Rejection::BaseRequired => (Code::Aborted, Reason::BaseRequired),
         Rejection::DocumentGone => (Code::Aborted, Reason::DocumentGone),
         Rejection::KeyFull => (Code::ResourceExhausted, Reason::KeyFull),

@@ -69,10 +69,11 @@ pub fn decode_get(request: proto::GetRequest) -> Decoded<GetRequest> {
     })
 }
 
-pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
+pub fn decode_put(mut request: proto::PutRequest) -> Decoded<PutRequest> {
+    let long_document = take_long_document(&mut request.value, request.force);
     let options = request.options();
     let key = decode_key(&request.bucket, request.key)?;
-    let version = Version {
+    let mut version = Version {
         // The rest of the request goes while the put goes on.
         content: Content::Value(OwnedBytes::from(request.value).into()),
         content_type: request.content_type,
@@ -81,6 +82,9 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         ..Version::value(Bytes::new(), 0)
     };
     version.check(VALUE_BYTES_MAX)?;
+    if let Some(document) = long_document {
+        version.content = Content::Value(decode_save_part(document, SAVE_BASE_BYTES_MAX)?);
+    }
     Ok(PutRequest {
         context: Context::decode(request.context, &key)?,
         key,
@@ -89,6 +93,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         ttl: Ttl::of(request.ttl_ms)?.or_kept(request.keep_expiry),
         terms: WriteTerms {
             kind: WriteKind::Version,
+            is_forced: request.force,
             condition: decode_condition(request.condition)?,
             request_id: decode_request_id(&request.request_id)?,
             is_id_automatic: request
@@ -100,20 +105,30 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
     })
 }
 
+/// Takes a value that only a bucket that merges edits can accept, if it may be that long.
+fn take_long_document(value: &mut Bytes, may_be_long: bool) -> Option<Bytes> {
+    (may_be_long && value.len() > VALUE_BYTES_MAX).then(|| std::mem::take(value))
+}
+
 /// A save, whose operation has been taken apart. Its context counts without a condition.
 pub fn decode_save(
     request: proto::ApplyRequest,
     from: Bytes,
-    to: Bytes,
+    mut to: Bytes,
     defaults: Bytes,
 ) -> Decoded<PutRequest> {
     let context = request.context.clone();
+    let is_shorter = to.len() < from.len();
+    let long_document = take_long_document(&mut to, is_shorter);
     let mut save = decode_apply(proto::ApplyRequest {
         operation: to,
         ..request
     })?;
     save.context = Context::decode(context, &save.key)?;
     save.terms.base = decode_save_part(from, SAVE_BASE_BYTES_MAX)?;
+    if let Some(document) = long_document {
+        save.version.content = Content::Value(decode_save_part(document, SAVE_BASE_BYTES_MAX)?);
+    }
     save.terms.defaults = decode_save_part(defaults, SAVE_DEFAULTS_BYTES_MAX)?;
     Ok(save)
 }

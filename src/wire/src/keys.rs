@@ -169,7 +169,8 @@ pub fn encode_key_range(key_range: &KeyRange) -> peer::List {
         prefix: key_range.prefix.clone(),
         after: key_range.after.clone(),
         items_max: key_range.items_max as u32,
-        in_conflict: key_range.wanted == KeyFilter::InConflict,
+        in_conflict: key_range.wanted != KeyFilter::Live,
+        with_merges: key_range.wanted == KeyFilter::WithLosses,
         ..peer::List::default()
     }
 }
@@ -195,6 +196,7 @@ pub fn decode_key_range(list: peer::List) -> Result<KeyRange, KeyRangeDecodeErro
         after: list.after,
         items_max: (list.items_max as usize).min(LIST_ITEMS_MAX),
         wanted: match list.in_conflict {
+            true if list.with_merges => KeyFilter::WithLosses,
             true => KeyFilter::InConflict,
             false => KeyFilter::Live,
         },

@@ -93,10 +93,12 @@ impl Log {
 
 impl<'l> Replay<'l> {
     fn new(log: &'l Log, owners: &'l Owners<'l>) -> Self {
+        let mut history = History::new(log.setting.shape());
+        history.unites_twins = log.setting.is_guarded;
         Self {
             log,
             owners,
-            history: History::new(log.setting.shape()),
+            history,
             numbers: BTreeMap::new(),
             acknowledged: Saves::new(),
             excused: Saves::new(),

@@ -14,6 +14,8 @@ pub struct History {
     pub(super) shape: Shape,
     pub(super) pasts: Vec<Past>,
     pub(super) root: Path,
+    /// As under a validator: whoever has seen one of two concurrent additions acts on both.
+    pub unites_twins: bool,
 }
 
 #[derive(Debug)]
@@ -51,6 +53,7 @@ impl History {
             shape,
             pasts: Vec::new(),
             root: Path::default(),
+            unites_twins: false,
         }
     }
 
@@ -82,10 +85,21 @@ impl History {
     /// Whether one of these saves has created the document, and no delete has seen it.
     pub fn has_intact_creation(&self, saves: &Saves) -> bool {
         let intact = self.unseen(saves, &self.root.removers);
-        self.root
-            .additions
+        let Path {
+            additions,
+            removers,
+            ..
+        } = &self.root;
+        additions
             .iter()
-            .any(|act| intact.contains(&act.save))
+            .any(|act| intact.contains(&act.save) && !self.is_twin_undone(act, additions, removers))
+    }
+
+    /// Whether one of the `undoers` has seen another of `all` that the writer of `act` has not.
+    pub(super) fn is_twin_undone(&self, act: &Act, all: &[Act], undoers: &[usize]) -> bool {
+        let has_seen = |save: usize, other: &Act| self.pasts[save].shown.contains(&other.save);
+        let mut twins = all.iter().filter(|other| !has_seen(act.save, other));
+        self.unites_twins && twins.any(|twin| undoers.iter().any(|undoer| has_seen(*undoer, twin)))
     }
 
     /// The numbers that these saves have written, and that nobody who knew of them has replaced or removed.

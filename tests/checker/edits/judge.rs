@@ -40,7 +40,10 @@ pub enum Rule {
 }
 
 struct Judge<'h> {
+    history: &'h History,
     pasts: &'h [Past],
+    /// Those who have removed or replaced something around the current path.
+    outer_undoers: Vec<usize>,
     applied: &'h Saves,
     rule: Rule,
     is_healed: bool,
@@ -70,7 +73,9 @@ impl History {
 
     fn judge(&self, applied: &Saves, shown: &[Value], rule: Rule, is_healed: bool) -> Vec<Finding> {
         let mut judge = Judge {
+            history: self,
             pasts: &self.pasts,
+            outer_undoers: Vec::new(),
             applied,
             rule,
             is_healed,
@@ -90,7 +95,11 @@ impl Judge<'_> {
         above: Option<&Level>,
         shown: &[&Value],
     ) {
-        let additions = self.level(above, &path.additions, &path.removers);
+        let mut additions = self.level(above, &path.additions, &path.removers);
+        let undoers = [&self.outer_undoers[..], &path.removers].concat();
+        additions.intact.retain(|act| {
+            act.is_for_member || !self.history.is_twin_undone(act, &path.additions, &undoers)
+        });
         if shown.is_empty() && !self.required(&additions).is_empty() {
             return self.report(Fault::LostAddition, name);
         }
@@ -148,6 +157,7 @@ impl Judge<'_> {
             if shown.len() < containers.len() && (is_essential || !shown.is_empty()) {
                 self.report(Fault::Fragment, &name);
             } else {
+                self.outer_undoers = [&undoers[..], &path.changers].concat();
                 self.path(part, &name, shape.part(key), Some(&writes), &shown);
             }
         }
@@ -155,6 +165,14 @@ impl Judge<'_> {
 
     fn writes<'l>(&self, path: &'l Path, additions: &'l Level) -> Level<'l> {
         let mut writes = self.level(Some(additions), &path.writes, &path.changers);
+        // Numbers differ, but two containers or two nulls are twins.
+        writes.intact.retain(|act| {
+            act.is_for_member
+                || act.value.as_ref().is_some_and(Value::is_number)
+                || !self
+                    .history
+                    .is_twin_undone(act, &path.writes, &path.changers)
+        });
         // Whoever works in a container has chosen it over a value of another kind.
         writes.intact.retain(|act| {
             act.value.is_none()

@@ -229,6 +229,7 @@ const EVERY_OPTION: [&[(&str, &str, &str)]; 4] = [
         ("resolver", "'json-merge'", "json-merge"),
         ("edits", "false", "false"),
         ("allow-unlawful", "true", ""),
+        ("allow-layout-change", "true", ""),
         ("resolver-params", "'merge.json'", "merge.json"),
         ("resolver-fuel", "60_000_000", "60000000"),
         ("resolver-limit", "{ wall = '2s' }", "wall=2s"),

@@ -389,7 +389,8 @@ async fn s6_4_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
     let client = Client::with_options(seeds, options)
         .await
         .expect("a client");
-    let bucket = client.bucket("notes");
+    // With a token, a put that a busy machine makes late is repeated at another primary.
+    let bucket = client.clone().write_tokens(false).bucket("notes");
     bucket.put("key", "value").await.expect("the put");
     let old = nodes[0].status().await.ring_hash;
     assert_eq!(client.ring_hash(), old);

@@ -1,6 +1,6 @@
 //! Saves of a list whose rule has changed since the list was last edited.
 
-use super::lists::{List, push};
+use super::lists::{List, assert_fails, push};
 use crate::harness::Harness;
 use serde_json::{Value, json};
 
@@ -29,8 +29,11 @@ async fn list_is_converted_by_a_writer_who_has_seen_it_and_refused_to_one_who_ha
     let key = List::new(&harness, 0, "lists");
     let early = key.create(list("a", &[1, 2])).await;
     key.save(&early, list("a", &[1, 2, 3])).await;
-    harness.edit("plugin rollback lists").await;
-    harness.edit("plugin activate lists by-id").await;
+    let activate = "plugin activate lists by-id";
+    assert_fails(&harness, activate, "--allow-layout-change").await;
+    harness
+        .edit(&format!("{activate} --allow-layout-change"))
+        .await;
 
     let has_missed_an_item = key.try_save(&early, list("a", &[1, 2, 5])).await;
     has_missed_an_item.is_problem(409, "WRITE_CONFLICT");

@@ -1,6 +1,7 @@
 //! Edits hold through partitions, between zones, and when the key moves.
 
 use super::lists::{List, printed};
+use super::losses::discarded;
 use crate::harness::{Harness, converged, until};
 use rejoin_server::config::StorageEngine;
 use serde_json::json;
@@ -82,7 +83,11 @@ async fn edit_on_both_sides(harness: &Harness, replicas: &str) {
         "{followed:?}"
     );
     assert!(printed(harness, "bucket conflicts lists").await.is_empty());
+    let voided = [json!(["/milk", "2", "voided"])];
+    assert_eq!(discarded(harness, "lists").await, voided);
+    assert_eq!(discarded(harness, "gone").await, voided);
     here.save(&read, json!({"tea": 4})).await;
+    assert_eq!(discarded(harness, "lists").await, voided);
     assert_eq!(
         printed(harness, "explain lists k").await[0]["removed"],
         json!([{"path": "/milk", "values": ["2"], "chosen": null}])

@@ -176,7 +176,7 @@ async fn a_client_that_gives_up_its_requests_while_the_node_stands_still_keeps_i
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_is_too_large_is_refused_with_its_reason_alone_and_in_a_batch() {
     let (harness, node) = harness().await;
-    let giant = "v".repeat(3 * 1024 * 1024);
+    let giant = "v".repeat(rejoin_core::limits::edits::SAVE_BYTES_MAX);
     let check = |status: &Status| {
         let (reason, metadata) = error_info(status);
         assert_eq!(status.code(), Code::OutOfRange);

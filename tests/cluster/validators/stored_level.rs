@@ -217,29 +217,17 @@ async fn stranger_cannot_cancel_an_edit_by_writing_a_document_again() {
     let read = forum.get("").await;
     let context = [("rejoin-context", read.header("rejoin-context"))];
     let save = async |kind, from, to| {
-        forum
-            .send(
-                kind,
-                "PATCH",
-                "",
-                &context,
-                json!({"from": from, "to": to}).to_string(),
-            )
-            .await
+        let body = json!({"from": from, "to": to}).to_string();
+        forum.send(kind, "PATCH", "", &context, body).await
     };
-    let creation = forum.send(Kind::Writer, "PATCH", "", &[], r#"{"to": {}}"#);
-    assert_refused(&creation.await, "has already");
-    for (from, to) in [
-        (json!({}), post.clone()),
-        (json!({"title": "b"}), json!({"title": "a"})),
-        (
-            json!({"contact": 0, "likes": 0}),
-            json!({"contact": {"phone": "555"}, "likes": 1}),
-        ),
-    ] {
-        assert_refused(&save(Kind::Writer, from, to).await, "has already");
-    }
-    save(Kind::Writer, json!({"likes": 0}), json!({"likes": 1})).await;
+    let again = json!({"to": post}).to_string();
+    let creation = forum.send(Kind::Writer, "PATCH", "", &[], again).await;
+    assert_eq!(creation.json(), post);
+    let false_start = save(Kind::Writer, json!({}), post.clone()).await;
+    false_start.is_problem(400, "BAD_CONTEXT");
+    let mut liked = post.clone();
+    liked["likes"] = 1.into();
+    save(Kind::Writer, post.clone(), liked).await;
     let saved = save(
         Kind::Admin,
         post,
@@ -275,7 +263,30 @@ async fn stranger_cannot_cancel_an_edit_by_repeating_or_half_undoing_the_last_on
     let phone = save(Kind::Admin, &live, with(1)).await;
     save(Kind::Admin, &live, with(1)).await;
     let removal = save(Kind::Writer, &phone, json!({"state": "live"})).await;
-    assert_refused(&removal, "removes something that stays");
+    assert_refused(&removal, "strangers may only like");
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn writers_who_may_not_delete_add_the_same_tag() {
+    let script = format!(
+        "import {{ latest, record, union }} from 'rejoin';
+        export const merge = record({{ tags: union }}, latest);
+        {NO_DELETES}"
+    );
+    let forum = Forum::open(&script, &format!("--resolver posts --edits {PATIENT}")).await;
+    let first = r#"{"tags": []}"#;
+    forum.send(Kind::Writer, "PUT", "", &[], first).await;
+    let read = forum.get("").await;
+    let context = [("rejoin-context", read.header("rejoin-context"))];
+    for to in [
+        json!({"tags": ["gift"], "note": "a"}),
+        json!({"tags": ["gift"], "note": "b", "paid": true}),
+    ] {
+        let body = json!({"from": read.json(), "to": to}).to_string();
+        let saved = forum.send(Kind::Writer, "PATCH", "", &context, body).await;
+        assert_eq!(saved.json(), to);
+    }
 }
 
 #[tokio::test]
@@ -304,7 +315,7 @@ async fn stranger_cannot_use_up_the_additions_of_a_field() {
     }
     assert_refused(
         &save(Kind::Writer, &first, &["writer"]).await,
-        "has already",
+        "very many saves",
     );
     let owners = save(Kind::Admin, &first, &["admin"]).await;
     assert_eq!(owners.json(), json!({"author": "a", "likes": ["admin"]}));

@@ -102,6 +102,9 @@ pub struct RestoreArgs {
     /// Create the buckets without their zone settings, as a cluster without zones needs.
     #[arg(long)]
     pub without_zones: bool,
+    /// Merge a document even if the cluster has one under its key that does not follow from it. Removed items may come back.
+    #[arg(long)]
+    pub merge_documents: bool,
 }
 
 fn node_and_address(text: &str) -> Result<(String, String), String> {

@@ -123,6 +123,9 @@ pub struct BucketProperties {
     /// Bind the resolver even if it breaks a law that it claims. Gets may then show wrong merges.
     #[arg(long)]
     pub allow_unlawful: bool,
+    /// Bind the resolver even if it splits a declared field of the bucket's documents in another way.
+    #[arg(long)]
+    pub allow_layout_change: bool,
     /// Keep the sibling with the latest write time, and drop the rest.
     #[arg(long)]
     pub last_write_wins: bool,

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum InboxCommand {
-    /// Print the unresolved conflicts of a bucket, with their age and reason.
+    /// Print the unresolved conflicts of a bucket, with their age and reason, and the changes that its documents have lost.
     #[command(example = "rejoin inbox list carts --older-than 1m")]
     List {
         /// The bucket's name.
@@ -17,6 +17,9 @@ pub enum InboxCommand {
         /// Only conflicts that are at least this old.
         #[arg(long = "older-than", value_name = "DURATION", default_value = "0", value_parser = millis)]
         age_ms_min: u64,
+        /// Only the changes that a removal has voided, or a rule has overruled. With --json, they are listed only this way.
+        #[arg(long)]
+        discarded: bool,
     },
     /// Print conflicts as they arise and are resolved, until interrupted.
     #[command(example = "rejoin inbox watch carts")]

@@ -123,6 +123,9 @@ pub struct Activate {
     /// Bind the resolver even if it breaks a law that it claims. Gets may then show wrong merges.
     #[arg(long)]
     pub allow_unlawful: bool,
+    /// Bind the resolver even if it splits a declared field of the bucket's documents in another way.
+    #[arg(long)]
+    pub allow_layout_change: bool,
     /// A member that need not have the plugin yet; it returns siblings until it does. May be given several times.
     #[arg(long, value_name = "NODE")]
     pub without: Vec<String>,

@@ -10,6 +10,7 @@
 pub mod block;
 mod chain;
 mod create;
+mod diverged;
 pub mod file;
 mod gaps;
 mod generations;

@@ -6,6 +6,7 @@
 //! Invariant: what is told as restored is on the disks of all its owners.
 
 use super::chain::{BackupChain, ChainItem, ChainTip};
+use super::diverged::DivergedDocuments;
 use super::laws::MergeOnPutOff;
 use super::restore_requests::{RestoreRequests, patiently};
 use super::verify::{ContentsView, VerifiedBackup, verify};
@@ -22,6 +23,7 @@ use rejoin_core::escape::one_line;
 use rejoin_core::limits::operations::BACKUP_PIECE_BYTES;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
+use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_wire::bucket as wire;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
@@ -62,6 +64,8 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
         merge_on_put_off: Vec::new(),
         n: arguments.n,
         drops_zones: arguments.without_zones,
+        merges_documents: arguments.merge_documents,
+        diverged: DivergedDocuments::default(),
     };
     let outcome = restore
         .chain(tip.open()?, &verified, ProgressLine::new(format))
@@ -74,7 +78,7 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
         )
     })?;
     format.print(&RestoreView::new(&restore, records_left_out));
-    Ok(())
+    restore.diverged.check()
 }
 
 views! {
@@ -99,6 +103,8 @@ struct Restore {
     n: Option<u8>,
     /// The buckets are created without their zone settings.
     drops_zones: bool,
+    merges_documents: bool,
+    diverged: DivergedDocuments,
 }
 
 impl Restore {
@@ -128,8 +134,9 @@ impl Restore {
         let mut batch = read_batch(&mut items, verified, self.requests.size()).await?;
         let connection = &self.connection;
         while !batch.is_empty() {
+            let passed = self.diverged.sift(batch, connection).await?;
             let reading = read_batch(&mut items, verified, self.requests.size());
-            let sending = self.requests.send(&batch, async |records: &[Bytes]| {
+            let sending = self.requests.send(&passed, async |records: &[Bytes]| {
                 send_request(connection, records).await
             });
             let (sent, next) = futures_util::future::join(sending, reading).await;
@@ -197,6 +204,9 @@ impl Restore {
                 )
             })?;
             if !is_created {
+                if saved.merges_edits() && !self.merges_documents {
+                    self.diverged.buckets.insert(name.clone());
+                }
                 continue;
             }
             self.buckets_created += 1;
@@ -317,12 +327,12 @@ fn law_check_refusal(error: &anyhow::Error) -> Option<String> {
         .then(|| status.message().to_owned())
 }
 
-/// The next records to restore, encoded; none at the end of the backup.
+/// The next records to restore; none at the end of the backup.
 async fn read_batch(
     items: &mut impl Iterator<Item = anyhow::Result<ChainItem>>,
     verified: &VerifiedBackup,
     records_max: usize,
-) -> anyhow::Result<Vec<Bytes>> {
+) -> anyhow::Result<Vec<BackupRecord>> {
     let mut batch = Vec::new();
     let mut bytes = 0;
     while batch.len() < records_max
@@ -333,9 +343,9 @@ async fn read_batch(
             anyhow::bail!("the backup has a plugin among its records");
         };
         if verified.generations.is_latest(&saved) {
-            let record = saved.encode();
-            bytes += record.len();
-            batch.push(record);
+            let logged = saved.replaced.iter().map(|entry| entry.size_bytes());
+            bytes += saved.key.bytes().len() + saved.object.size_bytes() + logged.sum::<usize>();
+            batch.push(saved);
         }
         // Reading blocks, and shares its task with the request for the batch before.
         tokio::task::coop::consume_budget().await;

@@ -47,6 +47,7 @@ pub struct BucketPlan {
     pub changed: Vec<&'static str>,
     /// The file overrides the law check.
     pub allows_unlawful: bool,
+    pub allows_layout_change: bool,
 }
 
 impl BucketPlan {
@@ -80,6 +81,7 @@ impl BucketPlan {
             rules,
             changed: Vec::new(),
             allows_unlawful: entry.create.properties.allow_unlawful,
+            allows_layout_change: entry.create.properties.allow_layout_change,
         };
         plan.fill_fuel();
         plan.wanted.merge_on_put = Some(plan.merges_on_put());

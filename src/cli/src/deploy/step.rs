@@ -50,6 +50,7 @@ impl DeployStep {
             bucket,
             properties: Some(properties),
             update_mask: Some(prost_types::FieldMask { paths }),
+            allow_layout_change: plan.allows_layout_change,
             allow_unlawful: plan.allows_unlawful,
         })
     }
@@ -145,6 +146,7 @@ fn activation(
         without: without.to_vec(),
         dry_run: false,
         allow_unlawful: plan.allows_unlawful,
+        allow_layout_change: plan.allows_layout_change,
         edits: plan.asked.edits,
     }
 }

@@ -35,6 +35,7 @@ pub async fn activate(
         without: activate.without,
         dry_run: activate.dry_run,
         allow_unlawful: activate.allow_unlawful,
+        allow_layout_change: activate.allow_layout_change,
         edits: activate.edits,
     };
     let reply = send(&request, connection, format).await?;

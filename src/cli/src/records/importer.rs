@@ -20,7 +20,7 @@ use bytes::Bytes;
 use rejoin_client::automatic_ids;
 use rejoin_core::causality::document;
 use rejoin_core::escape::escape;
-use rejoin_core::limits::TTL_MS_MAX;
+use rejoin_core::limits::{TTL_MS_MAX, VALUE_BYTES_MAX};
 use rejoin_security::rfc3339::now_ms;
 use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1 as proto;
@@ -408,6 +408,14 @@ impl Importer<'_> {
             omit_value: true,
             // An import is no use of the key, so it must not prolong its life.
             keep_expiry: !self.properties.edits(),
+            // An export may have a document that a partition has overfilled.
+            force: self.properties.edits()
+                && self.arguments.key_field.is_empty()
+                && value.bytes.len() as u64
+                    > self
+                        .properties
+                        .value_bytes_max
+                        .unwrap_or(VALUE_BYTES_MAX as u64),
             ..proto::PutRequest::default().with_options(self.arguments.write.options())
         }
     }

@@ -9,6 +9,7 @@
 //! remain, none is lost.
 
 use super::dot::{Actor, Dot};
+use super::shown_documents::ShownDocuments;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::names::{Key, NodeId};
@@ -65,6 +66,8 @@ pub struct Context {
     /// In a bucket that merges edits: its holder's own saves, which the clock cannot cover without their neighbours. They replace no
     /// version, so `covers` and `join` ignore them.
     pub own_saves: BTreeSet<Dot>,
+    /// In such a bucket: the documents that it came with.
+    pub documents: ShownDocuments,
 }
 
 impl Context {
@@ -75,6 +78,7 @@ impl Context {
             omits_own_write: false,
             saw_no_value: false,
             own_saves: BTreeSet::new(),
+            documents: ShownDocuments::default(),
         }
     }
 
@@ -150,7 +154,8 @@ impl Context {
             Some(node) => node.as_str(),
             None => "",
         };
-        writer.bytes(name.as_bytes());
+        let marked = self.documents.after_name(name);
+        writer.bytes(marked.as_deref().unwrap_or(name).as_bytes());
         writer.number(kept as u64);
         for (actor, n) in self.clock().take(kept) {
             actor.encode(&mut writer);
@@ -191,6 +196,7 @@ impl Context {
             FORMAT
         })?;
         let name = reader.text("a node name", NODE_NAME_BYTES_MAX)?;
+        let (name, documents) = ShownDocuments::split_name(&name);
         let clock = decode_clock(&mut reader, ACTORS_MAX)?;
         let mut own_saves = BTreeSet::new();
         while has_own_saves && (own_saves.is_empty() || reader.remaining() > 0) {
@@ -200,10 +206,11 @@ impl Context {
         let saw_no_value = name == NO_VALUE_NAME && (has_own_saves || !clock.is_empty());
         Ok(Self {
             clock,
-            fastest: decode_name(&name)?.filter(|_| !saw_no_value),
+            fastest: decode_name(name)?.filter(|_| !saw_no_value),
             omits_own_write,
             saw_no_value,
             own_saves,
+            documents,
         })
     }
 }

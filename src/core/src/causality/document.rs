@@ -2,11 +2,14 @@
 //!
 //! Invariant: the same versions give the same bytes on every node, and reading them stores nothing (invariant 6).
 
+use super::context::Context;
 use super::dot::Dot;
 use super::object::Object;
+use super::shown_documents::ShownDocuments;
 use super::version::{Content, Version};
 use crate::limits::edits::VARIANTS_BYTES_MAX;
-use rejoin_edits::{Damaged, Document, Layout};
+use rejoin_edits::{Damaged, Document, Layout, LostChange};
+use rejoin_json::Json;
 use std::cmp::Reverse;
 
 /// The versions that take part, the latest first. The object must have its shared expiry.
@@ -22,15 +25,47 @@ pub fn inputs(object: &Object, wall_ms: u64) -> Vec<(Dot, &Version)> {
 
 /// It has the choices of this rule, and of no other.
 pub fn joined(object: &Object, rule: Option<u64>, wall_ms: u64) -> Result<Document<'_>, Damaged> {
+    joined_with_voided(object, rule, wall_ms).map(|(document, _)| document)
+}
+
+/// The same, with the changes that the join voids.
+pub fn joined_with_voided(
+    object: &Object,
+    rule: Option<u64>,
+    wall_ms: u64,
+) -> Result<(Document<'_>, Vec<LostChange>), Damaged> {
+    let mut voided = Vec::new();
     let mut documents = inputs(object, wall_ms)
         .into_iter()
         .map(|(_, version)| load(version));
     let mut joined = documents.next().transpose()?.unwrap_or_default();
     joined.follow_rule(rule);
     for document in documents {
-        joined.join(document?);
+        voided.extend(joined.join(document?));
     }
-    Ok(joined)
+    Ok((joined, voided))
+}
+
+/// The context for a reader who gets these values of the object, in a bucket of any kind.
+pub fn context_of(object: &Object, shown: &[Version]) -> Context {
+    let mut context = object.context();
+    if object.values().any(|value| value.stamps.is_some()) {
+        context.documents = fingerprints(shown, object);
+    }
+    context
+}
+
+/// Parses only the documents that the object does not store as they are.
+pub fn fingerprints<'v>(
+    shown: impl IntoIterator<Item = &'v Version>,
+    object: &Object,
+) -> ShownDocuments {
+    let fingerprint = |shown: &Version| {
+        let same = object.values().find(|it| it.content == shown.content);
+        let noted = same.and_then(|it| it.stamps.as_ref()?.summary().fingerprint);
+        noted.or_else(|| Some(Json::parse(shown.bytes()?).ok()?.fingerprint()))
+    };
+    ShownDocuments::new(shown.into_iter().filter_map(fingerprint))
 }
 
 /// Whether the object has values that no reader sees, because a concurrent delete has removed their document.
@@ -42,11 +77,7 @@ pub fn is_voided(object: &Object) -> bool {
 
 /// Whether two texts are one document, apart from white space and the order of fields.
 pub fn is_same(one: &[u8], other: &[u8]) -> bool {
-    let canonical = |text| {
-        rejoin_json::Json::parse(text)
-            .ok()
-            .map(|json| json.canonical())
-    };
+    let canonical = |text| Json::parse(text).ok().map(|json| json.canonical());
     canonical(one).is_some_and(|one| Some(one) == canonical(other))
 }
 

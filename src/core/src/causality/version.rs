@@ -169,6 +169,10 @@ impl Version {
         if found > limit {
             return Err(VersionError::Value { found, limit });
         }
+        self.check_labels()
+    }
+
+    pub fn check_labels(&self) -> Result<(), VersionError> {
         if self.content_type.len() > CONTENT_TYPE_BYTES_MAX {
             let found = self.content_type.len();
             return Err(VersionError::ContentType { found });

@@ -15,6 +15,7 @@ use super::replica_slot::{ReplicaRequest, Standing};
 use super::request::{GetError, GetReply, GetRequest};
 use super::shown::{PolicyStep, ShownValues};
 use crate::bucket::Properties;
+use crate::causality::document;
 use crate::causality::object::Object;
 use crate::names::{ClientId, Millis, NodeId};
 use crate::reconcile::answer::Answer;
@@ -394,7 +395,7 @@ impl GetCoordinator {
             Phase::Reconciling { replicas, .. } => replicas,
             Phase::Gathering | Phase::Answered => self.counted(),
         };
-        let mut context = self.merged.context();
+        let mut context = document::context_of(&self.merged, &versions);
         context.fastest = self.fastest.clone();
         let siblings = self.merged.versions();
         GetStep::Answer(Box::new(GetReply {

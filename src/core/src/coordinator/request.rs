@@ -485,6 +485,8 @@ pub enum Rejection {
     KeyFull,
     /// The bucket merges edits, and cannot tell what this write has changed.
     BaseRequired,
+    /// The `from` of a save is not what its context came with, or the context names a save that nobody has made.
+    BadContext,
     /// A save started from a document that has been deleted, or has expired.
     DocumentGone,
     /// The validator has the level `stored`, and the write would leave siblings.

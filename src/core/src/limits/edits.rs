@@ -6,12 +6,12 @@ use super::VALUE_BYTES_MAX;
 
 /// A resolver's layout is part of its bucket's row. This is room for several hundred declared fields.
 pub const LAYOUT_BYTES_MAX: usize = 16 * 1024;
-/// The `from` of a save: a document that a partition has overfilled, or a few siblings.
+/// The `from` of a save: a document that a partition has overfilled, or a few siblings. Also a `to` that shortens such a document.
 pub const SAVE_BASE_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 /// The `defaults` of a save.
 pub const SAVE_DEFAULTS_BYTES_MAX: usize = VALUE_BYTES_MAX / 4;
 /// A whole save: `from`, `to` and the JSON around them.
-pub const SAVE_BYTES_MAX: usize = SAVE_BASE_BYTES_MAX + VALUE_BYTES_MAX;
+pub const SAVE_BYTES_MAX: usize = 2 * SAVE_BASE_BYTES_MAX;
 /// How far a save that writes values may grow the stamps of a document, with their concurrent values.
 pub const STAMPS_BYTES_FULL: usize = 2 * VALUE_BYTES_MAX;
 /// What can be stored and read. The rest is for removals from what several sides of a partition have filled.
@@ -39,3 +39,11 @@ pub const HOPELESS_DEFERRAL_MS: u64 = 24 * 60 * 60 * 1_000;
 pub const DOCUMENT_RECEIPTS_MAX: usize = 8;
 /// The voided changes that a warning names.
 pub const VOIDED_PATHS_MAX: usize = 4;
+/// The siblings whose hashes a context carries. With more, a save's `from` is not checked.
+pub const CHECKED_SIBLINGS_MAX: usize = 16;
+/// From this size on, a write to a bucket that merges edits waits for room among the node's other such writes.
+pub const LARGE_SAVE_BYTES: usize = 32 * 1024;
+/// That room, for each shard.
+pub const LARGE_SAVES_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+/// A save that takes longer is waiting for other nodes, and leaves its room to the next.
+pub const LARGE_SAVE_MS_MAX: u64 = 2_000;

@@ -5,7 +5,7 @@
 //! Invariant: neither the keys looked at nor the bytes read for one answer grow with what is stored.
 
 use super::key_span::past_receipts;
-use super::layout::{ReplicaRole, keys_range};
+use super::layout::{ReplicaRole, keys_range, retained_range};
 use super::record::Record;
 use super::storage::{KeyOrder, Storage, StorageError};
 use super::store::ReplicaStore;
@@ -39,6 +39,8 @@ pub enum KeyFilter {
     Live,
     /// Keys with several live values, and documents whose fields may have several.
     InConflict,
+    /// Those, and keys with a merge log.
+    WithLosses,
 }
 
 impl KeyRange {
@@ -79,6 +81,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             let is_live = record.is_ok_and(|kept| key_range.wanted.is_met(&kept.object, wall_ms));
             keys.push(ListedKey { key, is_live });
         })?;
+        self.mark_logged(key_range, &mut keys)?;
         Ok(Listed {
             keys,
             more: !is_last,
@@ -121,10 +124,46 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 is_live: key_range.wanted.is_met(&object, wall_ms),
             });
         }
+        self.mark_logged(key_range, &mut keys)?;
         Ok(Listed {
             keys,
             more: end.is_some(),
         })
+    }
+
+    /// Lists the keys with a merge log too, if those are wanted.
+    fn mark_logged(
+        &self,
+        key_range: &KeyRange,
+        keys: &mut [ListedKey],
+    ) -> Result<(), StorageError> {
+        for listed in keys.iter_mut().filter(|listed| !listed.is_live) {
+            listed.is_live = self.is_wanted_for_its_log(key_range, &listed.key)?;
+        }
+        Ok(())
+    }
+
+    fn is_wanted_for_its_log(
+        &self,
+        key_range: &KeyRange,
+        key: &Bytes,
+    ) -> Result<bool, StorageError> {
+        let KeyRange {
+            bucket,
+            partition,
+            wanted,
+            ..
+        } = key_range;
+        if *wanted != KeyFilter::WithLosses || !self.has_merges(*partition, bucket)? {
+            return Ok(false);
+        }
+        let Ok(key) = Key::new(bucket.clone(), key.clone()) else {
+            return Ok(false);
+        };
+        Ok(!self
+            .storage
+            .scan(retained_range(*partition, &key), 1)?
+            .is_empty())
     }
 
     /// Tries the reads of `list`, or with the hints those of `list_known`.
@@ -137,6 +176,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             .cloned();
         for place in homes.map(ReplicaRole::Hint).chain([ReplicaRole::Home]) {
             drop(self.walk_key_range(key_range, &place, |key, _| {
+                drop(self.is_wanted_for_its_log(key_range, &key));
                 if with_hints && let Ok(key) = Key::new(key_range.bucket.clone(), key) {
                     self.probe_record(partition, &key);
                     self.probe_hints(partition, &key);
@@ -192,7 +232,9 @@ impl KeyFilter {
             .count();
         match self {
             Self::Live => values > 0 && !is_voided(object),
-            Self::InConflict => values > 1 || (values > 0 && may_have_rivals(object)),
+            Self::InConflict | Self::WithLosses => {
+                values > 1 || (values > 0 && may_have_rivals(object))
+            }
         }
     }
 }

@@ -17,6 +17,8 @@ pub const HAS_CONFLICT: u8 = 2;
 /// The number of a rule follows.
 pub const HAS_RULE: u8 = 4;
 pub const IS_DECIDED: u8 = 8;
+/// The fingerprint of the stored JSON follows, after the rule.
+pub const HAS_FINGERPRINT: u8 = 16;
 
 // The flags of a node.
 /// It is the next member of its container's JSON. Otherwise its name follows.
@@ -80,6 +82,8 @@ pub struct Summary {
     pub has_conflict: bool,
     /// The rule under which the stored JSON is what a reader sees, although a field has concurrent values.
     pub decided_by: Option<u64>,
+    /// That of the stored JSON. The first format has none.
+    pub fingerprint: Option<u64>,
     /// The actors of its stamps and deferred saves, in ascending order. No clock may forget them.
     pub actors: Vec<SaveActor>,
 }

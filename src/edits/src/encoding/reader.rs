@@ -4,9 +4,9 @@
 
 use super::format::{
     ADD, AS_SHOWN, AS_TEXT, Damaged, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE,
-    HAS_CONFLICT, HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION, INHERITS_VALUE, IS_DECIDED,
-    IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE,
-    REMOVE, REPLACE, SET, StampsHeader, Summary, shown_members,
+    HAS_CONFLICT, HAS_FINGERPRINT, HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION,
+    INHERITS_VALUE, IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
+    ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader, Summary, shown_members,
 };
 use crate::deferral::Deferral;
 use crate::layout::Name;
@@ -27,12 +27,13 @@ struct Reader<'a> {
 
 pub fn summary(stamps: &[u8]) -> Result<Summary, Damaged> {
     let mut reader = Reader::new(stamps);
-    let (header, flags) = reader.header().ok_or(Damaged)?;
+    let (header, flags, fingerprint) = reader.header().ok_or(Damaged)?;
     let actors = reader.actors().ok_or(Damaged)?;
     Ok(Summary {
         is_plain: flags & IS_PLAIN != 0,
         has_conflict: flags & HAS_CONFLICT != 0,
         decided_by: header.rule.filter(|_| flags & IS_DECIDED != 0),
+        fingerprint,
         actors: actors
             .iter()
             .filter(|(_, saves)| *saves > 0)
@@ -55,7 +56,7 @@ pub fn decode<'a>(
 > {
     let shown = value.map(Json::parse).transpose().map_err(|_| Damaged)?;
     let mut reader = Reader::new(stamps);
-    let (header, _) = reader.header().ok_or(Damaged)?;
+    let (header, ..) = reader.header().ok_or(Damaged)?;
     let clock = reader.saves().ok_or(Damaged)?;
     let deferred = reader.list(Reader::deferral).ok_or(Damaged)?;
     let root = reader.node(
@@ -79,8 +80,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Also returns the flags.
-    fn header(&mut self) -> Option<(StampsHeader, u8)> {
+    /// Also returns the flags and the fingerprint.
+    fn header(&mut self) -> Option<(StampsHeader, u8, Option<u64>)> {
         let format = self
             .byte()
             .filter(|format| [FIRST_FORMAT, FORMAT].contains(format))?;
@@ -92,7 +93,11 @@ impl<'a> Reader<'a> {
                 _ => Some(self.number()?),
             },
         };
-        Some((header, flags))
+        let fingerprint = match flags & HAS_FINGERPRINT {
+            0 => None,
+            _ => Some(self.number()?),
+        };
+        Some((header, flags, fingerprint))
     }
 
     /// Each actor's last dot, with the number of its saves that follow.

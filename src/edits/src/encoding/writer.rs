@@ -2,9 +2,10 @@
 
 use super::format::{
     ADD, AS_SHOWN, AS_TEXT, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE, HAS_CONFLICT,
-    HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION, INHERITS_VALUE, IS_DECIDED, IS_PLAIN,
-    IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE,
-    REMOVE, REPLACE, SET, StampsHeader, StoredDocument, saves, shown_members,
+    HAS_FINGERPRINT, HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION, INHERITS_VALUE,
+    IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED,
+    ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader, StoredDocument, saves,
+    shown_members,
 };
 use crate::deferral::Deferral;
 use crate::layout::Split;
@@ -43,6 +44,10 @@ pub fn encode<'a>(
         && fits
         && view.is_some_and(|view| decided.is_some() || variants == 1 && !view.has_rival_parts);
     let has_conflict = variants > 1 || view.is_some_and(View::has_choices);
+    let fingerprint = shown
+        .iter()
+        .find(|_| header.is_renewed)
+        .map(Json::fingerprint);
     let saves = saves(deferred, root);
     let mut writer = Writer {
         bytes: vec![
@@ -54,12 +59,13 @@ pub fn encode<'a>(
             flag(is_plain, IS_PLAIN)
                 | flag(has_conflict, HAS_CONFLICT)
                 | flag(rule.is_some(), HAS_RULE)
-                | flag(is_decided, IS_DECIDED),
+                | flag(is_decided, IS_DECIDED)
+                | flag(fingerprint.is_some(), HAS_FINGERPRINT),
         ],
         saves: [GROUND].into_iter().chain(saves.keys().copied()).collect(),
     };
-    if let Some(rule) = rule {
-        writer.number(rule);
+    for number in rule.into_iter().chain(fingerprint) {
+        writer.number(number);
     }
     writer.saves(clock, &saves);
     writer.list(deferred.iter(), |writer, (dot, deferral)| {

@@ -16,7 +16,7 @@ use std::time::UNIX_EPOCH;
 const SEEDS: u64 = 200;
 const SAVES: usize = 40;
 /// In the small ones, edits meet more often.
-const SHAPES: [Shape; 5] = [
+pub const SHAPES: [Shape; 5] = [
     Shape::DOCUMENT,
     Shape::ITEM,
     Shape::Record(&[("items", Shape::Keyed(&Shape::ITEM))]),

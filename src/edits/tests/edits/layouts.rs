@@ -50,7 +50,7 @@ impl Key {
     fn joined(&self) -> Document<'_> {
         let mut versions = self.versions.iter().map(load);
         let mut joined = versions.next().unwrap_or_default();
-        versions.for_each(|version| joined.join(version));
+        versions.for_each(|version| drop(joined.join(version)));
         joined
     }
 
@@ -73,6 +73,7 @@ impl Key {
             at_ms: self.node * 1_000 + counter,
             seen: &base.seen,
             has_rule_changed: true,
+            is_ordered: false,
         };
         let from = Vec::from_iter(base.documents.iter().map(|text| json(text)));
         let edit = DocumentEdit {

@@ -3,8 +3,8 @@
 //! Invariant: each step loads and stores it, and checks that the stored form loses nothing.
 
 use rejoin_edits::{
-    Document, DocumentEdit, DocumentError, Layout, Save, SaveActor, SaveDot, Saved, SeenSaves,
-    StoredDocument,
+    Document, DocumentEdit, DocumentError, Layout, LostChange, Save, SaveActor, SaveDot, Saved,
+    SeenSaves, StoredDocument,
 };
 use rejoin_json::Json;
 
@@ -19,6 +19,7 @@ pub struct Replica {
     pub now_ms: u64,
     /// Otherwise it stores what 0.5.0 reads.
     pub is_renewed: bool,
+    pub is_ordered: bool,
 }
 
 /// What a writer holds.
@@ -38,6 +39,7 @@ impl Replica {
             stored,
             now_ms: 1_800_000_000_000,
             is_renewed: true,
+            is_ordered: false,
         }
     }
 
@@ -70,6 +72,7 @@ impl Replica {
             at_ms: self.now_ms,
             seen: &base.seen,
             has_rule_changed: false,
+            is_ordered: self.is_ordered,
         };
         let edit = DocumentEdit {
             from: &from,
@@ -116,6 +119,7 @@ impl Replica {
             at_ms: self.now_ms,
             seen: &base.seen,
             has_rule_changed: false,
+            is_ordered: self.is_ordered,
         };
         let saved = document
             .save(
@@ -140,10 +144,20 @@ impl Replica {
         self.save(&mut self.read(), Some(to))
     }
 
-    pub fn join(&mut self, other: &Self) {
+    pub fn join(&mut self, other: &Self) -> Vec<LostChange> {
         let mut document = self.load();
-        document.join(other.load());
+        let voided = document.join(other.load());
         self.stored = store(document, &self.layout);
+        voided
+    }
+
+    /// Saves the document unchanged, after ending its conflicts in favour of `winner`.
+    pub fn end_conflicts(&mut self, winner: &str, before_ms: u64) -> Vec<LostChange> {
+        let mut document = self.load();
+        let lost = document.end_old_conflicts(&json(winner), &self.layout, before_ms);
+        self.stored = store(document, &self.layout);
+        self.update(winner);
+        lost
     }
 }
 

@@ -368,59 +368,13 @@ fn repeated_change_under_a_validator_does_not_conflict_with_the_next_edit() {
     let [mut one, stale, _] = replicas(r#"{"a":1}"#);
     one.update(r#"{"a":2}"#);
     let mut owner = one.read();
-    let saved = one.save_then(
+    one.save_then(
         &mut stale.read(),
         Some(r#"{"a":2}"#),
         |document, save, _| document.keep_only(&json(r#"{"a":2}"#), save.dot, save.at_ms),
     );
-    assert!(!saved.has_hidden_change);
     one.save(&mut owner, Some(r#"{"a":3}"#));
     shows(&one, &[r#"{"a":3}"#]);
-}
-
-#[test]
-fn change_to_one_of_two_additions_is_hidden() {
-    let added = r#"{"items":[{"id":1,"n":5}]}"#;
-    for to in [r#"{"items":[]}"#, r#"{"items":[{"id":1,"n":1}]}"#] {
-        let [mut one, laptop, _] = replicas(r#"{"items":[]}"#);
-        one.update(added);
-        let mut stranger = one.read();
-        assert!(one.save(&mut laptop.read(), Some(added)).has_hidden_change);
-        assert!(!one.clone().update(to).has_hidden_change);
-        assert!(one.save(&mut stranger, Some(to)).has_hidden_change, "{to}");
-    }
-}
-
-#[test]
-fn adding_again_is_hidden_also_inside_a_value_that_was_written_whole() {
-    for (base, again, other) in [
-        (r#"{"tags":[]}"#, r#"{"tags":[1]}"#, r#"{"tags":[2]}"#),
-        (
-            r#"{"a":{"b":{}}}"#,
-            r#"{"a":{"b":{"c":1}}}"#,
-            r#"{"a":{"b":{"d":1}}}"#,
-        ),
-    ] {
-        let [mut one, stale, _] = replicas(base);
-        one.update("{}");
-        one.update(again);
-        let saved = one.clone().save(&mut stale.read(), Some(other));
-        assert!(!saved.has_hidden_change, "{other}");
-        let saved = one.save(&mut stale.read(), Some(again));
-        assert!(saved.has_hidden_change, "{again}");
-    }
-}
-
-#[test]
-fn two_writers_begin_a_collection_openly_unless_they_share_a_member() {
-    for base in ["{}", r#"{"tags":null}"#] {
-        for (later, is_hidden) in [("[2]", false), ("[1,2]", true), ("[]", true)] {
-            let [mut one, stale, _] = replicas(base);
-            one.update(r#"{"tags":[1]}"#);
-            let saved = one.save(&mut stale.read(), Some(&format!(r#"{{"tags":{later}}}"#)));
-            assert_eq!(saved.has_hidden_change, is_hidden, "{base} to {later}");
-        }
-    }
 }
 
 #[test]
@@ -483,6 +437,7 @@ fn documents_that_cannot_be_merged_are_refused() {
             at_ms: 0,
             seen: &SeenSaves::default(),
             has_rule_changed: false,
+            is_ordered: false,
         };
         let edit = DocumentEdit {
             siblings: &[],
@@ -514,6 +469,7 @@ fn blank_id_is_refused_but_a_stored_one_can_stay_or_be_repaired() {
             at_ms: 0,
             seen: &replica.read().seen,
             has_rule_changed: false,
+            is_ordered: false,
         };
         let edit = DocumentEdit {
             siblings: &[],

@@ -127,6 +127,7 @@ fn damaged_stamps_cause_no_panic() {
                 at_ms: 0,
                 seen: &document.clock().clone(),
                 has_rule_changed: false,
+                is_ordered: false,
             };
             document
                 .save(

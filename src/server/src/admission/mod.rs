@@ -18,6 +18,7 @@ pub(crate) mod connection_limit;
 mod copies;
 pub mod deadline;
 pub(crate) mod distribution;
+pub(crate) mod large_saves;
 pub(crate) mod origin;
 pub mod pauses;
 pub mod permission;

@@ -15,6 +15,8 @@ use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
+const DEVELOPMENT_ADMIN: &str = "admin";
+
 /// What a caller may do with one request; the authentication layer puts it into the request's extensions.
 #[derive(Clone)]
 pub struct Permission {
@@ -56,6 +58,9 @@ impl Permission {
     /// Checks one element of a stream.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(crate) fn admit_element(&self, asked: &impl RequestScope) -> Result<(), Status> {
+        if asked.is_privileged() && !self.is_admin() {
+            return Err(self.refuse(&AccessRefusal::NotAdmin));
+        }
         // An element without a bucket is checked against the empty name, which no bucket has.
         self.check(Some(asked.bucket().unwrap_or_default()), asked.also())
     }
@@ -133,6 +138,15 @@ impl Permission {
 
     pub(crate) fn is_admin(&self) -> bool {
         self.has(|rights| rights.is_admin)
+    }
+
+    /// In development everybody has an admin's rights, but a validator judges their writes as it would an application's. Only an
+    /// import needs more there: it puts the states of a type.
+    pub(crate) fn is_judged_as_admin(&self, puts_state: bool) -> bool {
+        if !self.client.access.takes_names_on_trust() {
+            return self.is_admin();
+        }
+        self.caller_name() == DEVELOPMENT_ADMIN || (puts_state && self.caller_name().is_empty())
     }
 
     fn has(&self, judge: impl FnOnce(&Rights) -> bool) -> bool {

@@ -49,6 +49,10 @@ impl RequestScope for proto::PutRequest {
     fn also(&self) -> Option<Role> {
         role_for_condition(self.condition)
     }
+
+    fn is_privileged(&self) -> bool {
+        self.force
+    }
 }
 
 impl RequestScope for proto::ApplyRequest {

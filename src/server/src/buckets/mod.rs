@@ -109,7 +109,9 @@ impl Buckets for BucketsService {
             touches_merging |= wanted.policy != before.policy;
         }
         warnings.extend(self.check_change(&before, &wanted).await?);
-        checks.adopt_layout(Some(&before), &mut wanted).await?;
+        checks
+            .adopt_layout(Some(&before), &mut wanted, request.allow_layout_change)
+            .await?;
         let edits = given
             .edits
             .filter(|_| paths.iter().any(|path| path == "edits"));
@@ -271,7 +273,7 @@ impl BucketsService {
         }
         grant_new(&self.node.membership.catalog(), &asked, &mut properties);
         warnings.extend(checks.check(&properties).await?);
-        checks.adopt_layout(None, &mut properties).await?;
+        checks.adopt_layout(None, &mut properties, false).await?;
         checks
             .check_edits_choice(None, &properties, asked.edits)
             .await?;

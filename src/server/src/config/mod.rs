@@ -222,7 +222,8 @@ pub struct Config {
     /// Replace a running process with the same node name, which the operator knows to be the wrong one.
     #[serde(default)]
     pub take_over: bool,
-    /// Give new buckets defaults that work on one node, and without durable writes. `rejoin dev` sets it.
+    /// Give new buckets defaults that work on one node, and without durable writes, and let callers name themselves unless there is an
+    /// access file. `rejoin dev` sets it.
     #[serde(default)]
     pub development: bool,
     /// Web pages that may use the client listener beside those of the members, as in `https://shop.example`.

@@ -5,6 +5,7 @@
 //! Invariant: a key is in the inbox exactly if a get returns several values for it.
 
 pub mod claims;
+mod discarded;
 
 use crate::admission::deadline::Deadline;
 use crate::admission::permission::Permission;
@@ -79,12 +80,17 @@ impl Inbox for InboxService {
             page_size,
             page_token,
             age_ms_min,
+            discarded,
         } = request.into_inner();
         let asked = proto::ListConflictsRequest {
             bucket: bucket.clone(),
             page_size,
             page_token,
         };
+        if discarded {
+            let page = discarded::page(&self.node, asked, age_ms_min, deadline).await;
+            return page.map(Response::new);
+        }
         let page = listing::conflicts(&self.node, asked, deadline.left_ms().div_ceil(2)).await?;
         let found = stream::iter(page.keys).map(|key| self.describe(&bucket, key, deadline));
         let found: Vec<_> = found.buffered(GETS_MAX).try_collect().await?;
@@ -94,6 +100,7 @@ impl Inbox for InboxService {
                 .flatten()
                 .filter(|conflict| conflict.age_ms >= age_ms_min)
                 .collect(),
+            discarded: Vec::new(),
             next_page_token: page.next_page_token,
         }))
     }

@@ -228,16 +228,7 @@ pub async fn conflicts(
     asked: proto::ListConflictsRequest,
     timeout_ms: u64,
 ) -> Result<proto::ListConflictsResponse, Status> {
-    let partitions = node.snapshot().placement.partitions();
-    let asked = proto::ListKeysRequest {
-        bucket: asked.bucket,
-        prefix: Bytes::new(),
-        page_size: asked.page_size,
-        page_token: asked.page_token,
-        allow_partial: false,
-    };
-    let mut asked = decode_page(asked, partitions).map_err(status::of_page)?;
-    asked.wanted = KeyFilter::InConflict;
+    let asked = filtered(node, asked, KeyFilter::InConflict)?;
     let page = if lookup::properties_of(node, &asked.bucket)?.merges_edits() {
         let deadline = Deadline::after(timeout_ms);
         let mut page = page(node, &asked, timeout_ms.div_ceil(2)).await?;
@@ -252,6 +243,37 @@ pub async fn conflicts(
         keys: page.keys,
         next_page_token: page.next_page_token,
     })
+}
+
+/// One page of the documents that may have lost a change.
+pub async fn with_losses(
+    node: &Node,
+    asked: proto::ListConflictsRequest,
+    timeout_ms: u64,
+) -> Result<proto::ListKeysResponse, Status> {
+    page(
+        node,
+        &filtered(node, asked, KeyFilter::WithLosses)?,
+        timeout_ms,
+    )
+    .await
+}
+
+fn filtered(
+    node: &Node,
+    asked: proto::ListConflictsRequest,
+    wanted: KeyFilter,
+) -> Result<PageRequest, Status> {
+    let partitions = node.snapshot().placement.partitions();
+    let asked = proto::ListKeysRequest {
+        bucket: asked.bucket,
+        prefix: Bytes::new(),
+        page_size: asked.page_size,
+        page_token: asked.page_token,
+        allow_partial: false,
+    };
+    let asked = decode_page(asked, partitions).map_err(status::of_page)?;
+    Ok(PageRequest { wanted, ..asked })
 }
 
 /// The key, if the bucket's rule leaves a field of its document undecided. The stored versions alone do not say.

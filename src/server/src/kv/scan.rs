@@ -12,6 +12,7 @@ use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
 use crate::status;
 use prost::Message as _;
+use rejoin_core::causality::document::context_of;
 use rejoin_core::coordinator::scan::{ScanRequest, ScannedKey, ScannedPage};
 use rejoin_core::limits::scans::{GUEST_RETRIES_MAX, SCAN_PAGE_BYTES, SCAN_PAGE_FUEL};
 use rejoin_core::names::Key;
@@ -166,11 +167,12 @@ async fn read(
 }
 
 fn encode_item(key: &Key, scanned: ScannedKey) -> proto::ScanItem {
+    let context = context_of(&scanned.object, &scanned.shown.versions);
     let versions = scanned.shown.versions.into_iter();
     proto::ScanItem {
         key: scanned.key,
         values: versions.map(encode_value).collect(),
-        context: scanned.object.context().encode(key),
+        context: context.encode(key),
         resolved: Some(encode_resolved(scanned.shown.resolved)),
         ..proto::ScanItem::default()
     }

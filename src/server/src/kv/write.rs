@@ -182,9 +182,12 @@ pub(crate) fn name_caller(node: &Node, request: &mut PutRequest, permission: &Pe
     request.terms.sender = permission.sender_name();
     let catalog = &node.membership.peek().catalog;
     let bucket = catalog.bucket(request.key.bucket());
-    if bucket.is_some_and(|bucket| catalog.validator_level(bucket).sees_writes()) {
+    if let Some(bucket) = bucket.filter(|bucket| catalog.validator_level(bucket).sees_writes()) {
+        let is_state = bucket.is_typed()
+            && !bucket.has_documents()
+            && request.terms.kind == WriteKind::Version;
         request.terms.caller = Some(permission.caller_name().into());
-        request.terms.is_admin = permission.is_admin();
+        request.terms.is_admin = permission.is_judged_as_admin(is_state);
     }
 }
 
@@ -213,7 +216,13 @@ async fn store(
     let token = request.terms.token;
     let operated =
         (request.terms.kind == WriteKind::Operation).then(|| request.key.bucket().clone());
-    let mut reply = node.shards.put(request, deadline.instant()).await;
+    let size = node.large_saves.size_of(&request);
+    let mut reply = if size > 0 && merges_edits(node, request.key.bucket().as_str())? {
+        let save = async { node.shards.put(request, deadline.instant()).await };
+        Box::pin(node.large_saves.run(size, deadline, save)).await
+    } else {
+        node.shards.put(request, deadline.instant()).await
+    };
     if let (
         Err(PutError::Rejected {
             kind: Rejection::OperationRefused,

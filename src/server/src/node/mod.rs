@@ -13,6 +13,7 @@ pub mod usage;
 pub mod usage_estimate;
 
 use crate::admission::budget::ListenerBudgets;
+use crate::admission::large_saves::LargeSaves;
 use crate::admission::slots::ListenerSlots;
 use crate::config::Config;
 use crate::membership::copying::CopyProgress;
@@ -72,6 +73,7 @@ pub struct NodeState {
     pub unread: ListenerBudgets,
     pub slots: ListenerSlots,
     pub shards: ShardRouter,
+    pub(crate) large_saves: LargeSaves,
     pub(crate) usage: usage_estimate::UsageCache,
     pub(crate) failed: watch::Receiver<Option<NodeFailure>>,
     /// Supervises all threads and tasks of the node.

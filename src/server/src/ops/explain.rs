@@ -15,7 +15,7 @@ use rejoin_core::bucket::Properties;
 use rejoin_core::causality::ancestry::lacks_ancestor;
 use rejoin_core::causality::dot::Actor;
 use rejoin_core::causality::object::Object;
-use rejoin_core::coordinator::request::{GetRequest, ReadOptions};
+use rejoin_core::coordinator::request::{GetError, GetRequest, ReadOptions};
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::names::{Key, NodeId};
 use rejoin_core::replica::backup_record::hints_of;
@@ -99,6 +99,29 @@ pub async fn explain(
     })
 }
 
+/// The entries of a key's merge log at the primaries that answer. It may have each several times.
+pub async fn merge_log(node: &Node, key: &Key) -> Result<Vec<MergeLogEntry>, Status> {
+    let snapshot = node.snapshot();
+    let replicas = properties_of(node, key.bucket())?.replicas();
+    let stored = snapshot.catalog.stored_key(key.clone());
+    let partition = snapshot.placement.partition_of(&stored);
+    let primaries = snapshot.placement.primaries(partition, replicas);
+    let inspected = join_all(primaries.iter().map(|id| inspect(node, id, key))).await;
+    if inspected.iter().all(Result::is_err) {
+        return Err(status::of_get(GetError::NoAnswer));
+    }
+    let inspected = inspected.into_iter().flatten();
+    Ok(inspected.flat_map(|replica| replica.replaced).collect())
+}
+
+async fn inspect(node: &Node, id: &NodeId, key: &Key) -> Result<Inspected, String> {
+    if id != node.id() {
+        return inspect_at(node, id, key).await;
+    }
+    let here = inspect_here(node, key.clone()).await;
+    here.map_err(|error| error.to_string())
+}
+
 /// The `n` of a reply about one key. With replicas per zone, it counts the primaries of all zones.
 pub fn copies(properties: &Properties, list: &PreferenceList) -> u32 {
     if properties.zoning.is_per_zone {
@@ -116,14 +139,7 @@ async fn view(
     key: &Key,
 ) -> (proto::ReplicaView, Vec<String>) {
     let node = &*host.node;
-    let inspected = match id == node.id() {
-        true => {
-            let here = inspect_here(node, key.clone()).await;
-            here.map_err(|error| error.to_string())
-        }
-        false => inspect_at(node, id, key).await,
-    };
-    let (inspected, unreached) = match inspected {
+    let (inspected, unreached) = match inspect(node, id, key).await {
         Ok(inspected) => (inspected, String::new()),
         Err(why) => (Inspected::default(), why),
     };

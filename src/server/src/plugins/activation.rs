@@ -64,7 +64,9 @@ pub async fn activate(
         }
     }
     warnings.extend(checks.check(&wanted).await?);
-    checks.adopt_layout(Some(&before), &mut wanted).await?;
+    checks
+        .adopt_layout(Some(&before), &mut wanted, request.allow_layout_change)
+        .await?;
     checks
         .check_edits_choice(Some(&before), &wanted, request.edits)
         .await?;
@@ -194,7 +196,7 @@ pub async fn rollback(
     };
     let mut back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
     if back.merges_edits() {
-        host.checks().adopt_layout(None, &mut back).await?;
+        host.checks().adopt_layout(None, &mut back, false).await?;
     }
     if !request.force
         && role != Some(BindingRole::Validator)

@@ -17,6 +17,7 @@ impl BindingChecks<'_> {
         &self,
         before: Option<&Properties>,
         wanted: &mut Properties,
+        allows_change: bool,
     ) -> Result<(), Status> {
         let digest = |bucket: &Properties| bucket.policy.resolver().map(|resolver| resolver.digest);
         let refused = |why: String| status::invalid(Reason::BadProperties, why);
@@ -46,9 +47,12 @@ impl BindingChecks<'_> {
                 "nodes of 0.5.0 do not know the rule `whole`; use it when all nodes have been upgraded".to_owned(),
             ));
         }
-        if let Some(path) = before.and_then(|before| before.layout()?.changed_path(&layout)) {
+        let kept = before
+            .filter(|_| !allows_change)
+            .and_then(Properties::layout);
+        if let Some(path) = kept.and_then(|kept| kept.changed_path(&layout)) {
             return Err(refused(format!(
-                "the bucket merges edits, and its resolver has declared how `{path}` is split; keep that rule, use a new field, or move the data to a new bucket with `rejoin export` and `rejoin import`"
+                "the bucket merges edits, and its resolver has declared how `{path}` is split; under another rule, a writer who has missed a change of that field is refused, and has to get the document again. To change it anyway, pass `--allow-layout-change`, write `allow-layout-change = true` in a deploy file, or set `allow_layout_change` in the request"
             )));
         }
         if let BucketKind::Edits(declared) = &mut wanted.kind {

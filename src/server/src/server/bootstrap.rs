@@ -248,10 +248,7 @@ fn founding_catalog(config: &Config) -> anyhow::Result<Catalog> {
 fn open_access(config: &Config, supervisor: &Supervisor) -> anyhow::Result<Access> {
     let audit = config.access.audit_file_in(&config.data);
     let file = config.access.file.as_deref();
-    Ok(Access::open(
-        file,
-        audit.as_deref(),
-        &config.node,
-        supervisor,
-    )?)
+    let mut access = Access::open(file, audit.as_deref(), &config.node, supervisor)?;
+    access.is_for_development = config.development;
+    Ok(access)
 }

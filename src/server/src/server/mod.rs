@@ -18,6 +18,7 @@ mod serving;
 
 use crate::admission::authentication::keep_reading;
 use crate::admission::budget::ListenerBudgets;
+use crate::admission::large_saves::LargeSaves;
 use crate::admission::slots::ListenerSlots;
 use crate::buckets::rivals;
 use crate::config::Config;
@@ -208,6 +209,7 @@ impl Services {
             unread: ListenerBudgets::default(),
             slots,
             shards: shard_router.clone(),
+            large_saves: LargeSaves::new(shard_router.all().count()),
             failed,
             supervisor: supervisor.clone(),
             closing: watch::Sender::new(false),

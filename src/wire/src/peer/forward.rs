@@ -12,11 +12,13 @@ use rejoin_core::bucket::Ack;
 use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
+use rejoin_core::causality::shown_documents::ShownDocuments;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{Reader, Writer};
 use rejoin_core::coordinator::request::{
     PutError, PutReply, PutRequest, Ttl, WriteKind, WriteOptions, WriteTerms, ZoneTerms,
 };
+use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::limits::edits::{SAVE_BASE_BYTES_MAX, SAVE_DEFAULTS_BYTES_MAX};
 use rejoin_core::limits::{N_MAX, ZONE_BYTES_MAX};
 use rejoin_core::machine::message::Message;
@@ -40,9 +42,14 @@ pub(super) fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Fo
         require_first_primary,
     } = request.options;
     let token = request.terms.token;
+    let long_document = (request.version.bytes()).filter(|value| value.len() > VALUE_BYTES_MAX);
     proto::Forward {
         key: Some(encode_key(&request.key)),
-        version: encode_version(&request.version),
+        version: match long_document {
+            Some(_) => encode_labels(&request.version),
+            None => encode_version(&request.version),
+        },
+        long_document: long_document.cloned().unwrap_or_default(),
         context: request.context.encode(&request.key),
         w: w.map(u32::from),
         pw: pw.map(u32::from),
@@ -78,7 +85,11 @@ pub(super) fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Fo
 
 pub(super) fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Message> {
     let key = decode_key(forward.key)?;
-    let version = decode_version(forward.version)?;
+    let mut version = decode_version(forward.version)?;
+    if !forward.long_document.is_empty() {
+        let document = decode_save_part(forward.long_document, SAVE_BASE_BYTES_MAX)?;
+        version.content = Content::Value(document);
+    }
     let options = WriteOptions {
         w: forward.w.and_then(|w| u8::try_from(w).ok()),
         pw: forward.pw.and_then(|pw| u8::try_from(pw).ok()),
@@ -143,6 +154,7 @@ pub(super) fn encode_stored(reply: &PutReply) -> proto::Stored {
         epoch: reply.dot.actor.epoch,
         counter: reply.dot.counter,
         context: encode_clock(&reply.context),
+        documents: reply.context.documents.after_name("").unwrap_or_default(),
         omits_own_write: reply.context.omits_own_write,
         siblings: reply.siblings as u64,
         resolved: Some(resolved::encode(&reply.resolved)),
@@ -155,7 +167,7 @@ pub(super) fn encode_stored(reply: &PutReply) -> proto::Stored {
             .as_ref()
             .map(encode_version)
             .unwrap_or_default(),
-        view: reply.view.as_ref().map(encode_view).unwrap_or_default(),
+        view: reply.view.as_ref().map(encode_labels).unwrap_or_default(),
         view_value: reply
             .view
             .as_ref()
@@ -171,7 +183,7 @@ pub(super) fn encode_stored(reply: &PutReply) -> proto::Stored {
 }
 
 /// Without its value, which may exceed the limit of a stored one.
-fn encode_view(view: &Version) -> Bytes {
+fn encode_labels(view: &Version) -> Bytes {
     encode_version(&Version {
         content: Content::Value(Bytes::new()),
         ..view.clone()
@@ -256,6 +268,7 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
     let mut context = decode_clock(stored.context)?;
     context.fastest = Some(coordinator.clone());
     context.omits_own_write = stored.omits_own_write;
+    context.documents = ShownDocuments::split_name(&stored.documents).1;
     Ok(PutReply {
         dot: Dot {
             actor: Actor {

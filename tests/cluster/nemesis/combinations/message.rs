@@ -131,6 +131,7 @@ impl Message {
                 ttl_ms: write.ttl_ms,
                 expires_at_ms: write.expires_in_ms.map(|ms| wall_ms + ms),
                 keep_expiry: write.keeps_expiry,
+                force: false,
                 omit_value: write.omits_value,
                 content_type: write.content_type.clone(),
                 metadata: write.metadata.clone().into_iter().collect(),

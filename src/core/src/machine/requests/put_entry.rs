@@ -96,7 +96,7 @@ pub fn awaits_plugin(cx: &ShardContext, write: &ClientWrite, route: &PutRoute) -
         .chain(bucket.upgrader());
     let until = Millis(write.deadline.0.saturating_sub(AFTER_PLUGIN_WAIT_MS));
     (needed.any(|binding| cx.lacks_plugin(binding.digest))
-        && !write.request.terms.is_forced
+        && !(write.request.terms.is_forced && write.request.version.is_tombstone())
         && cx.now.monotonic < until)
         .then_some(until)
 }

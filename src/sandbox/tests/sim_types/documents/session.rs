@@ -36,6 +36,8 @@ const TTL_MS: u64 = 10_000_000;
 const SPREAD_MS: u64 = 30;
 /// More than a run has writes.
 const RETAINED_MERGES: usize = 64;
+/// The validator lets no guest delete.
+const CALLERS: [&str; WRITERS] = ["anna", "bert", "guest", "guest"];
 const CRASH: ClientId = ClientId(WRITERS as u64);
 
 static SCRIPT: LazyLock<Packed> = LazyLock::new(|| Packed::new(RULE.0, RULE.1));
@@ -261,7 +263,7 @@ impl Session {
                 continue;
             };
             let (turn, write) = &writes[client.0 as usize];
-            let fate = fate(&outcome);
+            let fate = fate(write, &outcome);
             self.log
                 .entries
                 .push(Entry::Write(write.clone(), fate.clone(), health.clone()));
@@ -317,7 +319,7 @@ impl Session {
         let mut request = PutRequest::new(key, context, version);
         request.terms.condition = write.condition.map(write_condition);
         request.terms.request_id = write.request_id.clone().into();
-        request.terms.caller = self.log.setting.is_guarded.then(|| "anna".into());
+        request.terms.caller = (self.log.setting.is_guarded).then(|| CALLERS[writer].into());
         if write.to.is_some() && !write.is_put {
             request.terms.kind = WriteKind::Operation;
             request.terms.omits_view = write.omits_value;
@@ -452,7 +454,7 @@ fn view(versions: &[Version], context: &Context) -> View {
     }
 }
 
-fn fate(outcome: &Result<Box<PutReply>, PutError>) -> Fate {
+fn fate(write: &Write, outcome: &Result<Box<PutReply>, PutError>) -> Fate {
     match outcome {
         Ok(reply) => Fate::Stored {
             dot: reply.dot.to_string(),
@@ -476,6 +478,7 @@ fn fate(outcome: &Result<Box<PutReply>, PutError>) -> Fate {
         }) => Fate::Conflict,
         Err(PutError::Refused { code, .. }) if code == "unmergeable" => Fate::Conflict,
         Err(PutError::Refused { message, .. }) if message.contains("unlucky") => Fate::Invalid,
+        Err(PutError::Refused { .. }) if write.to.is_none() => Fate::Invalid,
         Err(error) => Fate::NotStored(error.to_string()),
     }
 }

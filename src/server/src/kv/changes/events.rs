@@ -8,6 +8,7 @@ use crate::kv::view::{RETRY_PAUSE, Viewer};
 use crate::plugins::host::PluginHost;
 use crate::status;
 use prost::Message as _;
+use rejoin_core::causality::document::context_of;
 use rejoin_core::coordinator::feed::page::{FeedKey, FeedPage, FeedValue};
 use rejoin_core::limits::feeds::FEED_PAGE_BYTES;
 use rejoin_core::limits::scans::{GUEST_RETRIES_MAX, SCAN_PAGE_FUEL};
@@ -155,8 +156,8 @@ impl<'a> EventWriter<'a> {
             deleted,
             is_view: self.viewer.is_some() && !shown.versions.is_empty(),
             stale_at_ms,
+            context: context_of(found.object, &shown.versions).encode(&key),
             values: shown.versions.into_iter().map(encode_value).collect(),
-            context: found.object.context().encode(&key),
             resolved: Some(encode_resolved(shown.resolved)),
             error: error.unwrap_or_default(),
         };

@@ -84,13 +84,13 @@ impl Review {
         request: &PutRequest,
         next: &Version,
         previous: &[Version],
-        has_hidden_change: bool,
+        is_crowding: bool,
         bucket: &Properties,
     ) -> Option<Self> {
         let mut review = Self::of_caller(request, next, previous, bucket)?;
         review.previous = Previous::Shown(previous.to_vec());
-        if has_hidden_change && bucket.checks_unseen() && !request.terms.is_admin {
-            review.side_effects.note_hidden_edit();
+        if is_crowding && bucket.checks_unseen() && !request.terms.is_admin {
+            review.side_effects.note_crowding();
         }
         Some(review)
     }

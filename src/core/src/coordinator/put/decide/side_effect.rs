@@ -31,8 +31,8 @@ pub enum SideEffect {
     HiddenState,
     /// The state takes the last of the room that its view seems to leave.
     Filling,
-    /// A save adds or sets what the document has already, or removes what stays.
-    HiddenEdit,
+    /// A save takes the last of the room for adding a field again.
+    Crowding,
 }
 
 /// Finds the side effects of one write. The default finds none.
@@ -49,7 +49,7 @@ pub struct SideEffects {
     /// 0 unless an operation makes the state larger.
     grown_state_bytes: usize,
     value_bytes_max: usize,
-    has_hidden_change: bool,
+    is_crowding: bool,
 }
 
 impl SideEffects {
@@ -72,7 +72,7 @@ impl SideEffects {
             .written_at_ms
             .saturating_add(properties.ttl_ms.unwrap_or(u64::MAX));
         Self {
-            has_hidden_change: false,
+            is_crowding: false,
             guards_expiry: true,
             usual_end_ms: request
                 .names_expiry(properties.ttl_ms)
@@ -92,9 +92,9 @@ impl SideEffects {
         }
     }
 
-    /// For a save with a change that need not show in the document.
-    pub fn note_hidden_edit(&mut self) {
-        self.has_hidden_change = true;
+    /// For a save that adds or sets a field beside very many others.
+    pub fn note_crowding(&mut self) {
+        self.is_crowding = true;
     }
 
     /// Given the two values as the validator has seen them. The last is to be judged first.
@@ -120,8 +120,8 @@ impl SideEffects {
                 - self.value_bytes_max.saturating_sub(after.len()) / GUARDED_ROOM_PARTS
         {
             Some(SideEffect::Filling)
-        } else if self.has_hidden_change {
-            Some(SideEffect::HiddenEdit)
+        } else if self.is_crowding {
+            Some(SideEffect::Crowding)
         } else if self.guards_bytes {
             unseen_change(before, after)
         } else if self.guards_integers {
@@ -160,8 +160,8 @@ impl SideEffect {
             Self::OtherKind => {
                 "a field gets another kind of value, with which the resolver could not merge other clients' puts, so this counts as a delete: "
             }
-            Self::HiddenEdit => {
-                "the write adds or sets something that the document has already, or removes something that stays (get it, and save from that), which can cancel other callers' edits, so it counts as a delete: "
+            Self::Crowding => {
+                "very many saves have added this field without seeing each other (get the document, and save from that), so adding it again counts as a delete: "
             }
             Self::Filling => {
                 "the key's state is nearly full, which the validator cannot see from its view, so growing it counts as a delete: "

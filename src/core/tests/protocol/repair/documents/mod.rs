@@ -3,6 +3,7 @@
 mod bounds;
 mod choices;
 mod contexts;
+mod false_starts;
 mod old_saves;
 mod retirement;
 

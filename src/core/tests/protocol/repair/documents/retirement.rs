@@ -95,3 +95,25 @@ fn document_that_is_saved_every_minute_for_a_month_stays_bounded() {
     assert_eq!(last["clock"], minutes);
     assert_eq!(last.as_object().unwrap().len(), 11);
 }
+
+#[test]
+fn writer_who_never_reads_forgets_retired_actors() {
+    let mut desk = Desk::new(json!({ "count": "none" }));
+    let mut own = desk.get();
+    for count in 0..2 * ACTORS_RETIRE_FROM {
+        desk.restart();
+        desk.save_unseen(&mut own, json!({ "count": count }))
+            .unwrap();
+    }
+    desk.collect();
+    let mut sizes = Vec::new();
+    for count in 0..HOPELESS_DEFERRALS_MAX {
+        desk.save_unseen(&mut own, json!({ "count": -(count as i64) }))
+            .unwrap();
+        sizes.push(desk.object().encode().len());
+    }
+    assert_eq!(desk.deferrals(), 1);
+    assert!(own.context.clock().count() < 4, "{:?}", own.context);
+    assert!(sizes.last() < Some(&(2 * sizes[0])), "{sizes:?}");
+    assert_eq!(desk.get().value, own.value);
+}

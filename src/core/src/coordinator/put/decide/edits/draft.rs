@@ -8,6 +8,7 @@ use crate::causality::document;
 use crate::causality::dot::Dot;
 use crate::causality::lifetime::Lifetime;
 use crate::causality::object::Object;
+use crate::causality::shown_documents::ShownDocuments;
 use crate::causality::stamps::Stamps;
 use crate::causality::trail::Trail;
 use crate::causality::version::{Content, Version};
@@ -16,15 +17,15 @@ use crate::coordinator::put::decide::verdicts::conflict;
 use crate::coordinator::put::step::PrimariesHeard;
 use crate::coordinator::request::{PutError, PutRequest, Rejection, WriteKind};
 use crate::coordinator::warning::Warning;
-use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::edits::{
     DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, FIELD_RIVALS_MAX, HOPELESS_DEFERRAL_MS,
     HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX, STAMPS_WORK_MAX,
     UNCHOSEN_VARIANTS_BYTES_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
 };
+use crate::limits::{ACTORS_RETIRE_FROM, VALUE_BYTES_MAX};
 use rejoin_edits::{
-    Document, DocumentEdit, DocumentError, Layout, Save, Saved, SeenSaves, StoredDocument,
-    SuppliedField,
+    Document, DocumentEdit, DocumentError, Layout, LostChange, Save, Saved, SeenSaves,
+    StoredDocument, SuppliedField,
 };
 use rejoin_json::Json;
 use std::sync::Arc;
@@ -43,8 +44,10 @@ pub struct Draft {
     pub is_behind: bool,
     /// It lacks something of its inputs that no writer has replaced, so the merge log has to keep them (invariant 1).
     pub is_lossy: bool,
-    /// It has a change that need not show in the document, where no validator can see it.
-    pub has_hidden_change: bool,
+    /// The first of the values among that.
+    pub lost: Vec<LostChange>,
+    /// It takes the last of the room for a field's rivals, which no validator can see.
+    pub is_crowding: bool,
     pub warnings: Vec<Warning>,
     /// What a reader has to build and give to the resolver. None unless the save adds a concurrent value.
     variants_bytes: Option<usize>,
@@ -88,9 +91,10 @@ impl<'a> Drafting<'a> {
             .bytes()
             .map(|bytes| parse("the document", bytes))
             .transpose()?;
-        let mut document = self.joined()?;
+        let (mut document, mut lost) = self.joined()?;
         let defaults = self.defaults()?;
         let (from, seen) = self.start(&document, defaults.is_some())?;
+        self.check_context(&from, &seen)?;
         let is_missing = !document.clock().includes(&seen);
         let hopeless = self.hopeless(&document);
         let heard = match self.heard {
@@ -102,18 +106,20 @@ impl<'a> Drafting<'a> {
         let is_unknown = !from.is_empty() && !document.is_known_to(&seen);
         self.check_start(is_behind, is_unknown, heard)?;
 
+        let ended = self.end_old_conflicts(&mut document)?;
         let dot = self.dot.into();
         let save = Save {
             dot,
             at_ms: self.wall_ms,
             seen: &seen,
             has_rule_changed: self.properties.activation.epoch > 0,
+            is_ordered: self.properties.guards_stored(),
         };
         let siblings = match self.previous {
             [] | [_] => Vec::new(),
             siblings => parse_all(siblings)?,
         };
-        let saved = document
+        let mut saved = document
             .save(
                 save,
                 DocumentEdit {
@@ -137,6 +143,11 @@ impl<'a> Drafting<'a> {
             self.set_named_defaults_aside(&mut document, to)?;
         }
         let mut abandoned = if has_heard_all { hopeless } else { Vec::new() };
+        let mut own = document.seen_after(seen, dot);
+        // What no primary knows has been retired, or will never arrive. Each later save of this writer would wait for it.
+        if has_heard_all && (own.clock.len() > ACTORS_RETIRE_FROM || !abandoned.is_empty()) {
+            own.keep_actors_of(document.clock());
+        }
         abandoned.extend((is_missing && self.properties.needs_previous()).then_some(dot));
         if !abandoned.is_empty() {
             document.abandon(&abandoned);
@@ -152,20 +163,28 @@ impl<'a> Drafting<'a> {
         }
         self.check_room(&stored, &saved)?;
         // The last quarter of a field's rivals is left to those who may delete the document.
-        let has_hidden_change = saved.has_hidden_change
-            || (saved.crowd > 1 && is_crowded(saved.crowd * 4 / 3, &stored));
+        let is_crowding = saved.crowd > 1
+            && (is_crowded(saved.crowd * 4 / 3, &stored)
+                || stored.stamps.len() * 4 / 3 > STAMPS_BYTES_FULL);
         // It is a tombstone, which is collected if the document never arrives.
         let awaits_document = to.is_some() && stored.value.is_none();
+        let has_ended_conflict = !ended.is_empty();
+        lost.splice(..0, std::mem::take(&mut saved.lost));
+        lost.extend(ended);
+        let mut own_context = Context::from(own);
+        own_context.documents = ShownDocuments::new(to.iter().map(Json::fingerprint));
         Ok(Some(Draft {
             variants_bytes: (saved.crowd > 1).then_some(stored.variants * stored.document_bytes),
             version: self.version(stored)?,
-            own_context: document.seen_after(seen, dot).into(),
+            own_context,
             is_behind,
             is_lossy: saved.has_dropped_unseen
+                || has_ended_conflict
                 || awaits_document
                 || !abandoned.is_empty()
                 || document::inputs(self.object, self.wall_ms).len() > 1,
-            has_hidden_change,
+            lost,
+            is_crowding,
             warnings: if is_behind {
                 Vec::from_iter(is_unknown.then(|| Warning::Caution {
                     message: UNKNOWN_DOCUMENT.to_owned(),
@@ -181,17 +200,13 @@ impl<'a> Drafting<'a> {
         let Some(winner) = winner.bytes() else {
             return Ok(());
         };
-        draft.is_lossy |= draft
-            .version
-            .stamps
-            .as_ref()
-            .is_some_and(|stamps| !stamps.summary().is_plain);
         let mut document = document::load(&draft.version).map_err(refused)?;
-        document.keep_only(
-            &parse("the merged document", winner)?,
-            self.dot.into(),
-            self.wall_ms,
-        );
+        let winner = parse("the merged document", winner)?;
+        if has_rivals(&draft.version) {
+            draft.is_lossy = true;
+            draft.lost.extend(document.overruled(&winner, self.layout));
+        }
+        document.keep_only(&winner, self.dot.into(), self.wall_ms);
         draft.version = self.version(document.store(self.layout, VALUE_BYTES_MAX))?;
         draft.variants_bytes = None;
         Ok(())
@@ -222,7 +237,7 @@ impl<'a> Drafting<'a> {
         let has_replaced = is_put && terms.condition == Some(WriteCondition::IfPresent);
         let texts = version.bytes().zip(shown.and_then(Version::bytes));
         if has_replaced && texts.is_some_and(|(own, shown)| document::is_same(own, shown)) {
-            return self.object.context();
+            return document::context_of(self.object, std::slice::from_ref(version));
         }
         let has_start = (is_put && !has_replaced) || !terms.base.is_empty();
         let mut seen = if has_start && !context.saw_no_value {
@@ -231,14 +246,18 @@ impl<'a> Drafting<'a> {
             SeenSaves::default()
         };
         seen.insert(dot.into());
-        seen.into()
+        let mut own = Context::from(seen);
+        own.documents = document::fingerprints([version], self.object);
+        own
     }
 
-    fn joined(&self) -> Result<Document<'a>, PutError> {
+    /// Also returns the changes that the join voids.
+    fn joined(&self) -> Result<(Document<'a>, Vec<LostChange>), PutError> {
         let rule = self.properties.choosing_rule();
-        let mut document = match document::joined(self.object, rule, self.wall_ms) {
-            Ok(document) => document,
-            Err(_) if self.request.version.is_tombstone() => Document::default(),
+        let joined = document::joined_with_voided(self.object, rule, self.wall_ms);
+        let (mut document, voided) = match joined {
+            Ok(joined) => joined,
+            Err(_) if self.request.version.is_tombstone() => Default::default(),
             Err(damaged) => {
                 return Err(refused(format!(
                     "{damaged}; delete the key, and save it anew"
@@ -249,7 +268,35 @@ impl<'a> Drafting<'a> {
         if !self.properties.previous_release.reads_first_stamps() {
             document.renew(self.layout);
         }
-        Ok(document)
+        Ok((document, voided))
+    }
+
+    /// Moves the values that have lost to the merge log, once they are older than that keeps its entries.
+    fn end_old_conflicts(&self, document: &mut Document) -> Result<Vec<LostChange>, PutError> {
+        let before_ms = (self.wall_ms).saturating_sub(self.properties.retention.age_ms);
+        let is_due = self.previous.len() == 1
+            && !self.properties.previous_release.reads_first_stamps()
+            && self.object.values().any(has_rivals)
+            && document.has_old_conflict(before_ms);
+        if !is_due {
+            return Ok(Vec::new());
+        }
+        let shown = parse_all(self.previous)?;
+        let ended = (shown.iter()).map(|it| document.end_old_conflicts(it, self.layout, before_ms));
+        Ok(ended.flatten().collect())
+    }
+
+    fn check_context(&self, from: &[Json], seen: &SeenSaves) -> Result<(), PutError> {
+        let PutRequest { context, terms, .. } = self.request;
+        let is_other = |from: &Json| !context.documents.may_include(from.fingerprint());
+        let why = if seen.covers(self.dot.into()) {
+            "the context names saves that nobody has made; get the key again, and pass its context unchanged"
+        } else if !terms.base.is_empty() && from.iter().any(is_other) {
+            "`from` is not the document that this context came with, so the save could undo other changes, or miss your own; send the document as you received it, with all its fields and digits. After a save whose reply has no document, the next `from` is that save's `to`"
+        } else {
+            return Ok(());
+        };
+        Err(Rejection::BadContext.error(format!("nothing was stored: {why}")))
     }
 
     /// The `from` of a save whose writer has found no document.
@@ -390,7 +437,7 @@ impl<'a> Drafting<'a> {
         let bytes = stored.document_bytes;
         if saved.crowd == 0 {
             Ok(())
-        } else if bytes > limit {
+        } else if bytes > limit && !self.request.terms.is_forced {
             Err(full(&format!(
                 "the merged document would have {bytes} bytes, and the limit is {limit}; remove something"
             )))
@@ -474,6 +521,10 @@ fn base_required(why: &str) -> PutError {
     Rejection::BaseRequired.error(format!(
         r#"nothing was stored: {why} send the operation {{"from": OLD, "to": NEW}} with the context of OLD"#
     ))
+}
+
+fn has_rivals(version: &Version) -> bool {
+    (version.stamps.as_ref()).is_some_and(|stamps| !stamps.summary().is_plain)
 }
 
 /// Whether a field of this document may not have so many rivals.

@@ -12,6 +12,7 @@ use super::verdicts::{check_available, conflict, unvalidated, upgrade_refusal};
 use crate::bucket::allowance::input_bytes;
 use crate::causality::context::Context;
 use crate::causality::document;
+use crate::causality::lost_changes;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
@@ -78,7 +79,7 @@ pub async fn save(turn: &mut WriteTurn, before: ShownDocument) -> Result<Proposa
         heard: turn.heard,
     };
     if let Some(dot) = write.earlier {
-        let all = turn.object.context();
+        let all = document::context_of(&turn.object, &before.versions);
         let is_behind =
             !SeenSaves::from(&all).includes(&SeenSaves::from(&drafting.request.context));
         let own = drafting.replayed_context(dot, only(&before));
@@ -112,6 +113,7 @@ pub async fn save(turn: &mut WriteTurn, before: ShownDocument) -> Result<Proposa
 
     let mut all = turn.object.context();
     all.cover(turn.dot);
+    all.documents = document::fingerprints(only(&after), &alone(turn, &draft));
     let all = (!draft.is_behind).then_some(all);
     let mut reply = reply(turn, &after, all, draft.own_context.clone());
     let is_same =
@@ -218,8 +220,7 @@ fn reviews(drafting: &Drafting, draft: &Draft, shown: &[Version]) -> Vec<Review>
         [] => std::slice::from_ref(&request.version),
         shown => shown,
     };
-    let review =
-        |next| Review::of_document(request, next, previous, draft.has_hidden_change, properties);
+    let review = |next| Review::of_document(request, next, previous, draft.is_crowding, properties);
     outcomes.iter().filter_map(review).collect()
 }
 
@@ -231,8 +232,13 @@ fn pending_write(turn: &WriteTurn, draft: Draft) -> PendingWrite {
             written_at_ms: turn.wall_ms,
             ..turn.write().request().version.clone()
         };
+        // A longer one only removes, or is stored as it is.
+        let own = own.check(VALUE_BYTES_MAX).is_ok().then_some(own);
+        let added = own
+            .into_iter()
+            .chain(lost_changes::note(&draft.lost, turn.wall_ms));
         Merge::again(
-            stored.chain([(own, None)]).collect(),
+            stored.chain(added.map(|version| (version, None))).collect(),
             Context::default(),
             turn.wall_ms,
         )
