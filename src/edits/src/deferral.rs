@@ -30,14 +30,14 @@ struct Descent<'d> {
     known: Rc<[SaveDot]>,
 }
 
-pub struct Progress<'d> {
+pub struct PendingSaves<'d> {
     pub clock: &'d SeenSaves,
     pub deferred: &'d BTreeMap<SaveDot, Deferral>,
     /// It carries out a single save, which follows all others of its key.
     pub is_ordered: bool,
 }
 
-impl Progress<'_> {
+impl PendingSaves<'_> {
     /// Carries out the deferred saves whose dots are in `range`.
     pub fn carry_out(&self, root: &mut FieldNode, range: impl RangeBounds<SaveDot>) {
         let ground: Rc<[SaveDot]> = [GROUND].into();

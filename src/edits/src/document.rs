@@ -5,7 +5,7 @@
 use crate::cautions::{Caution, Cautions};
 use crate::choices;
 use crate::defaults::{self, SuppliedField};
-use crate::deferral::{Deferral, Progress};
+use crate::deferral::{Deferral, PendingSaves};
 use crate::difference::{DocumentEdit, DocumentError, SaveDifference};
 use crate::encoding::{self, Damaged, StampsHeader, StoredDocument};
 use crate::join::join;
@@ -188,12 +188,12 @@ impl<'a> Document<'a> {
     }
 
     fn carry_out(&mut self, saves: impl RangeBounds<SaveDot>, is_ordered: bool) {
-        let progress = Progress {
+        let pending = PendingSaves {
             clock: &self.clock,
             deferred: &self.deferred,
             is_ordered,
         };
-        progress.carry_out(&mut self.root, saves);
+        pending.carry_out(&mut self.root, saves);
     }
 
     /// After an error, the document must not be used.

@@ -26,9 +26,9 @@ async fn callers_name_themselves_and_only_the_admin_is_exempt() {
     };
     order.send("PUT", &[], r#"{"by": "", "total": 1}"#).await;
     assert_refused(&put("secret", "secret", "1").await, "you are");
-    assert_refused(&put("secret", "", "2.0").await, "never deleted");
+    assert_refused(&put("secret", "", "1.0").await, "never deleted");
     assert_eq!(put("as:anna", "anna", "3").await.status, 200);
-    assert_refused(&put("as:anna", "anna", "4.0").await, "never deleted");
-    assert_eq!(put("as:admin", "admin", "4.0").await.status, 200);
+    assert_refused(&put("as:anna", "anna", "3.0").await, "never deleted");
+    assert_eq!(put("as:admin", "admin", "3.0").await.status, 200);
     harness.end().await;
 }

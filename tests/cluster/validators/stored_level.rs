@@ -222,7 +222,7 @@ async fn stranger_cannot_cancel_an_edit_by_writing_a_document_again() {
     };
     let again = json!({"to": post}).to_string();
     let creation = forum.send(Kind::Writer, "PATCH", "", &[], again).await;
-    assert_eq!(creation.json(), post);
+    assert_eq!(creation.status, 204, "{creation:?}");
     let false_start = save(Kind::Writer, json!({}), post.clone()).await;
     false_start.is_problem(400, "BAD_CONTEXT");
     let mut liked = post.clone();
@@ -285,7 +285,8 @@ async fn writers_who_may_not_delete_add_the_same_tag() {
     ] {
         let body = json!({"from": read.json(), "to": to}).to_string();
         let saved = forum.send(Kind::Writer, "PATCH", "", &context, body).await;
-        assert_eq!(saved.json(), to);
+        assert_eq!(saved.status, 204, "{saved:?}");
+        assert_eq!(forum.get("").await.json(), to);
     }
 }
 

@@ -511,9 +511,12 @@ class UpdateBucketRequest(_message.Message):
     PROPERTIES_FIELD_NUMBER: _builtins.int
     UPDATE_MASK_FIELD_NUMBER: _builtins.int
     ALLOW_UNLAWFUL_FIELD_NUMBER: _builtins.int
+    ALLOW_LAYOUT_CHANGE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     allow_unlawful: _builtins.bool
     """As in CreateBucketRequest."""
+    allow_layout_change: _builtins.bool
+    """In a bucket that merges edits: binds a resolver although it splits a declared field in another way."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """The new values of the fields that the mask names."""
@@ -533,10 +536,11 @@ class UpdateBucketRequest(_message.Message):
         properties: Global___Properties | None = ...,
         update_mask: _field_mask_pb2.FieldMask | None = ...,
         allow_unlawful: _builtins.bool = ...,
+        allow_layout_change: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_layout_change", b"allow_layout_change", "allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

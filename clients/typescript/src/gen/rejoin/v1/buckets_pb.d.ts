@@ -462,6 +462,13 @@ export declare type UpdateBucketRequest = Message<"rejoin.v1.UpdateBucketRequest
    * @generated from field: bool allow_unlawful = 4;
    */
   allowUnlawful: boolean;
+
+  /**
+   * In a bucket that merges edits: binds a resolver although it splits a declared field in another way.
+   *
+   * @generated from field: bool allow_layout_change = 5;
+   */
+  allowLayoutChange: boolean;
 };
 
 /**

@@ -76,6 +76,53 @@ export declare type Conflict = Message<"rejoin.v1.Conflict"> & {
 export declare const ConflictSchema: GenMessage<Conflict>;
 
 /**
+ * A value that was saved, and that the document does not show although no writer has replaced it. It is listed for as long as the
+ * document or its merge log has it.
+ *
+ * @generated from message rejoin.v1.DiscardedChange
+ */
+export declare type DiscardedChange = Message<"rejoin.v1.DiscardedChange"> & {
+  /**
+   * @generated from field: bytes key = 1;
+   */
+  key: Uint8Array;
+
+  /**
+   * As in `/items/7/note`, where 7 is the id of an item.
+   *
+   * @generated from field: string path = 2;
+   */
+  path: string;
+
+  /**
+   * JSON. After 1,000 characters it is cut off, and ends in `...`.
+   *
+   * @generated from field: string value = 3;
+   */
+  value: string;
+
+  /**
+   * A concurrent save has removed the field, or something around it. Otherwise the rule has chosen another value.
+   *
+   * @generated from field: bool is_voided = 4;
+   */
+  isVoided: boolean;
+
+  /**
+   * Since it was saved.
+   *
+   * @generated from field: uint64 age_ms = 5;
+   */
+  ageMs: bigint;
+};
+
+/**
+ * Describes the message rejoin.v1.DiscardedChange.
+ * Use `create(DiscardedChangeSchema)` to create a new message.
+ */
+export declare const DiscardedChangeSchema: GenMessage<DiscardedChange>;
+
+/**
  * @generated from message rejoin.v1.InboxListRequest
  */
 export declare type InboxListRequest = Message<"rejoin.v1.InboxListRequest"> & {
@@ -104,6 +151,13 @@ export declare type InboxListRequest = Message<"rejoin.v1.InboxListRequest"> & {
    * @generated from field: uint64 age_ms_min = 4;
    */
   ageMsMin: bigint;
+
+  /**
+   * Lists the discarded changes of a bucket that merges edits, instead of the conflicts. A page then has those of at most 8 keys.
+   *
+   * @generated from field: bool discarded = 5;
+   */
+  discarded: boolean;
 };
 
 /**
@@ -127,6 +181,13 @@ export declare type InboxListResponse = Message<"rejoin.v1.InboxListResponse"> &
    * @generated from field: bytes next_page_token = 2;
    */
   nextPageToken: Uint8Array;
+
+  /**
+   * Up to 100 for each key, the latest first.
+   *
+   * @generated from field: repeated rejoin.v1.DiscardedChange discarded = 3;
+   */
+  discarded: DiscardedChange[];
 };
 
 /**

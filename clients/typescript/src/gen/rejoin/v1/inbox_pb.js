@@ -16,7 +16,7 @@ import { file_rejoin_v1_kv } from "./kv_pb.js";
  * Describes the file rejoin/v1/inbox.proto.
  */
 export const file_rejoin_v1_inbox = /*@__PURE__*/
-  fileDesc("ChVyZWpvaW4vdjEvaW5ib3gucHJvdG8SCXJlam9pbi52MSKFAQoIQ29uZmxpY3QSCwoDa2V5GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEg4KBmFnZV9tcxgDIAEoBBIOCgZyZWFzb24YBCABKAkSDwoHY29udGV4dBgFIAEoDBISCgpjbGFpbWVkX2J5GAYgASgJEhUKDWNsYWltX2xlZnRfbXMYByABKAQicAoQSW5ib3hMaXN0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSFgoJcGFnZV9zaXplGAIgASgNSACIAQESEgoKcGFnZV90b2tlbhgDIAEoDBISCgphZ2VfbXNfbWluGAQgASgEQgwKCl9wYWdlX3NpemUiVAoRSW5ib3hMaXN0UmVzcG9uc2USJgoJY29uZmxpY3RzGAEgAygLMhMucmVqb2luLnYxLkNvbmZsaWN0EhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCI1ChFJbmJveFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwitQEKEkluYm94V2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoDBIlCgdyZWFjaGVkGAIgASgLMhIucmVqb2luLnYxLlJlYWNoZWRIABInCghjb25mbGljdBgDIAEoCzITLnJlam9pbi52MS5Db25mbGljdEgAEg8KBWNsZWFyGAQgASgMSAASIwoGcmVzeW5jGAUgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50ImMKEUluYm94Q2xhaW1SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFb3duZXIYAyABKAkSFQoIbGVhc2VfbXMYBCABKARIAIgBAUILCglfbGVhc2VfbXMiOwoSSW5ib3hDbGFpbVJlc3BvbnNlEiUKCGNvbmZsaWN0GAEgASgLMhMucmVqb2luLnYxLkNvbmZsaWN0ImkKE0luYm94UmVzb2x2ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIkCghyZXNvbHZlchgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEg8KB2RyeV9ydW4YBCABKAgiNwoUSW5ib3hSZXNvbHZlUmVzcG9uc2USHwoFdmFsdWUYASABKAsyEC5yZWpvaW4udjEuVmFsdWUyzQIKBUluYm94EkkKBExpc3QSGy5yZWpvaW4udjEuSW5ib3hMaXN0UmVxdWVzdBocLnJlam9pbi52MS5JbmJveExpc3RSZXNwb25zZSIG6uAYAhgBEk4KBVdhdGNoEhwucmVqb2luLnYxLkluYm94V2F0Y2hSZXF1ZXN0Gh0ucmVqb2luLnYxLkluYm94V2F0Y2hSZXNwb25zZSIG6uAYAhgBMAESTwoFQ2xhaW0SHC5yZWpvaW4udjEuSW5ib3hDbGFpbVJlcXVlc3QaHS5yZWpvaW4udjEuSW5ib3hDbGFpbVJlc3BvbnNlIgnq4BgFMgEBGAISWAoHUmVzb2x2ZRIeLnJlam9pbi52MS5JbmJveFJlc29sdmVSZXF1ZXN0Gh8ucmVqb2luLnYxLkluYm94UmVzb2x2ZVJlc3BvbnNlIgzq4BgIMgIBAjgBGANiBnByb3RvMw", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
+  fileDesc("ChVyZWpvaW4vdjEvaW5ib3gucHJvdG8SCXJlam9pbi52MSKFAQoIQ29uZmxpY3QSCwoDa2V5GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEg4KBmFnZV9tcxgDIAEoBBIOCgZyZWFzb24YBCABKAkSDwoHY29udGV4dBgFIAEoDBISCgpjbGFpbWVkX2J5GAYgASgJEhUKDWNsYWltX2xlZnRfbXMYByABKAQiXgoPRGlzY2FyZGVkQ2hhbmdlEgsKA2tleRgBIAEoDBIMCgRwYXRoGAIgASgJEg0KBXZhbHVlGAMgASgJEhEKCWlzX3ZvaWRlZBgEIAEoCBIOCgZhZ2VfbXMYBSABKAQigwEKEEluYm94TGlzdFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEhYKCXBhZ2Vfc2l6ZRgCIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YAyABKAwSEgoKYWdlX21zX21pbhgEIAEoBBIRCglkaXNjYXJkZWQYBSABKAhCDAoKX3BhZ2Vfc2l6ZSKDAQoRSW5ib3hMaXN0UmVzcG9uc2USJgoJY29uZmxpY3RzGAEgAygLMhMucmVqb2luLnYxLkNvbmZsaWN0EhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBItCglkaXNjYXJkZWQYAyADKAsyGi5yZWpvaW4udjEuRGlzY2FyZGVkQ2hhbmdlIjUKEUluYm94V2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDCK1AQoSSW5ib3hXYXRjaFJlc3BvbnNlEhAKCHBvc2l0aW9uGAEgASgMEiUKB3JlYWNoZWQYAiABKAsyEi5yZWpvaW4udjEuUmVhY2hlZEgAEicKCGNvbmZsaWN0GAMgASgLMhMucmVqb2luLnYxLkNvbmZsaWN0SAASDwoFY2xlYXIYBCABKAxIABIjCgZyZXN5bmMYBSABKAsyES5yZWpvaW4udjEuUmVzeW5jSABCBwoFZXZlbnQiYwoRSW5ib3hDbGFpbVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgVvd25lchgDIAEoCRIVCghsZWFzZV9tcxgEIAEoBEgAiAEBQgsKCV9sZWFzZV9tcyI7ChJJbmJveENsYWltUmVzcG9uc2USJQoIY29uZmxpY3QYASABKAsyEy5yZWpvaW4udjEuQ29uZmxpY3QiaQoTSW5ib3hSZXNvbHZlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEiQKCHJlc29sdmVyGAMgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSDwoHZHJ5X3J1bhgEIAEoCCI3ChRJbmJveFJlc29sdmVSZXNwb25zZRIfCgV2YWx1ZRgBIAEoCzIQLnJlam9pbi52MS5WYWx1ZTLNAgoFSW5ib3gSSQoETGlzdBIbLnJlam9pbi52MS5JbmJveExpc3RSZXF1ZXN0GhwucmVqb2luLnYxLkluYm94TGlzdFJlc3BvbnNlIgbq4BgCGAESTgoFV2F0Y2gSHC5yZWpvaW4udjEuSW5ib3hXYXRjaFJlcXVlc3QaHS5yZWpvaW4udjEuSW5ib3hXYXRjaFJlc3BvbnNlIgbq4BgCGAEwARJPCgVDbGFpbRIcLnJlam9pbi52MS5JbmJveENsYWltUmVxdWVzdBodLnJlam9pbi52MS5JbmJveENsYWltUmVzcG9uc2UiCergGAUyAQEYAhJYCgdSZXNvbHZlEh4ucmVqb2luLnYxLkluYm94UmVzb2x2ZVJlcXVlc3QaHy5yZWpvaW4udjEuSW5ib3hSZXNvbHZlUmVzcG9uc2UiDOrgGAgyAgECOAEYA2IGcHJvdG8z", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
 
 /**
  * Describes the message rejoin.v1.Conflict.
@@ -26,60 +26,67 @@ export const ConflictSchema = /*@__PURE__*/
   messageDesc(file_rejoin_v1_inbox, 0);
 
 /**
+ * Describes the message rejoin.v1.DiscardedChange.
+ * Use `create(DiscardedChangeSchema)` to create a new message.
+ */
+export const DiscardedChangeSchema = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_inbox, 1);
+
+/**
  * Describes the message rejoin.v1.InboxListRequest.
  * Use `create(InboxListRequestSchema)` to create a new message.
  */
 export const InboxListRequestSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 1);
+  messageDesc(file_rejoin_v1_inbox, 2);
 
 /**
  * Describes the message rejoin.v1.InboxListResponse.
  * Use `create(InboxListResponseSchema)` to create a new message.
  */
 export const InboxListResponseSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 2);
+  messageDesc(file_rejoin_v1_inbox, 3);
 
 /**
  * Describes the message rejoin.v1.InboxWatchRequest.
  * Use `create(InboxWatchRequestSchema)` to create a new message.
  */
 export const InboxWatchRequestSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 3);
+  messageDesc(file_rejoin_v1_inbox, 4);
 
 /**
  * Describes the message rejoin.v1.InboxWatchResponse.
  * Use `create(InboxWatchResponseSchema)` to create a new message.
  */
 export const InboxWatchResponseSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 4);
+  messageDesc(file_rejoin_v1_inbox, 5);
 
 /**
  * Describes the message rejoin.v1.InboxClaimRequest.
  * Use `create(InboxClaimRequestSchema)` to create a new message.
  */
 export const InboxClaimRequestSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 5);
+  messageDesc(file_rejoin_v1_inbox, 6);
 
 /**
  * Describes the message rejoin.v1.InboxClaimResponse.
  * Use `create(InboxClaimResponseSchema)` to create a new message.
  */
 export const InboxClaimResponseSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 6);
+  messageDesc(file_rejoin_v1_inbox, 7);
 
 /**
  * Describes the message rejoin.v1.InboxResolveRequest.
  * Use `create(InboxResolveRequestSchema)` to create a new message.
  */
 export const InboxResolveRequestSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 7);
+  messageDesc(file_rejoin_v1_inbox, 8);
 
 /**
  * Describes the message rejoin.v1.InboxResolveResponse.
  * Use `create(InboxResolveResponseSchema)` to create a new message.
  */
 export const InboxResolveResponseSchema = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_inbox, 8);
+  messageDesc(file_rejoin_v1_inbox, 9);
 
 /**
  * @generated from service rejoin.v1.Inbox

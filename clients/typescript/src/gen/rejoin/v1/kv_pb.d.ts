@@ -461,6 +461,14 @@ export declare type PutRequest = Message<"rejoin.v1.PutRequest"> & {
    * @generated from field: bool is_sole_attempt = 33;
    */
   isSoleAttempt: boolean;
+
+  /**
+   * In a bucket that merges edits: accept a document of up to 2 MiB, as a network partition can leave it. Imports set it for such a
+   * document. Needs the role `admin`.
+   *
+   * @generated from field: bool force = 34;
+   */
+  force: boolean;
 };
 
 /**

@@ -835,6 +835,13 @@ export declare type ActivateRequest = Message<"rejoin.v1.ActivateRequest"> & {
    * @generated from field: optional bool edits = 10;
    */
   edits?: boolean | undefined;
+
+  /**
+   * As in UpdateBucketRequest.
+   *
+   * @generated from field: bool allow_layout_change = 11;
+   */
+  allowLayoutChange: boolean;
 };
 
 /**

@@ -5,7 +5,6 @@ use rejoin_core::bucket::ValidatorLevel;
 use rejoin_core::causality::context::Context;
 use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{PutError, Rejection, WriteKind};
-use rejoin_core::reconcile::question::Ask;
 use serde_json::json;
 
 #[test]
@@ -100,40 +99,28 @@ fn named_defaults_of_an_added_object_replace_no_value() {
 }
 
 #[test]
-fn validator_sees_what_a_delete_leaves() {
+fn delete_under_a_validator_leaves_nothing_of_a_document_that_was_created_twice() {
     let mut desk = Desk::new(json!({ "owner": "anna" }));
-    desk.guard(ValidatorLevel::Outcomes);
+    desk.guard(ValidatorLevel::Stored);
     let first = desk.get();
     desk.save(&Held::default(), json!({ "jam": 1 })).unwrap();
     desk.delete(first.context).unwrap();
-    let left = desk.get().value.to_string();
-    assert_eq!(left, r#"{"jam":1}"#);
-    assert!(desk.cluster.asked.iter().any(|(_, _, question)| {
-        matches!(&question.ask, Ask::Review(write) if write.next.bytes().is_some_and(|next| *next == left))
-    }));
+    assert_eq!(desk.get().value, json!(null));
 }
 
 #[test]
-fn writer_who_never_reads_is_refused_before_its_context_is_cut_short() {
+fn writer_who_never_reads_outlasts_more_restarts_than_a_context_has_room_for() {
     let mut desk = Desk::new(json!({ "count": 0 }));
     let mut held = desk.get();
-    let refusal = (1..700).find_map(|count| {
+    for count in 1..700 {
         desk.restart();
         if count % 100 == 0 {
             desk.collect();
         }
-        desk.save_unseen(&mut held, json!({ "count": count })).err()
-    });
-    assert_eq!(
-        rejection(Err(refusal.expect("a refusal"))),
-        Rejection::OperationRefused
-    );
-    assert!(
-        desk.save(&held, json!({ "count": 0 }))
-            .unwrap()
-            .view
-            .is_some()
-    );
+        desk.save_unseen(&mut held, json!({ "count": count }))
+            .unwrap();
+    }
+    assert_eq!(desk.get().value, held.value);
 }
 
 #[test]

@@ -126,9 +126,9 @@ fn week_old_save_works_after_its_actors_were_retired() {
 #[test]
 fn deferrals_that_no_primary_can_serve_end_by_number_and_by_age() {
     let mut desk = list(None);
-    let mut old = retire(&mut desk);
-    for eggs in 2..2 * HOPELESS_DEFERRALS_MAX {
-        desk.save_unseen(&mut old, json!({ "eggs": eggs })).unwrap();
+    let old = retire(&mut desk);
+    for _ in 0..2 * HOPELESS_DEFERRALS_MAX {
+        desk.save(&old, json!({ "eggs": 2 })).unwrap();
     }
     desk.update(json!({ "eggs": 0 })).unwrap();
     assert_eq!(desk.deferrals(), HOPELESS_DEFERRALS_MAX);

@@ -85,7 +85,7 @@ fn document_that_is_saved_every_minute_for_a_month_stays_bounded() {
     let peaks = Vec::from_iter(days.map(|day| *day.iter().max().unwrap()));
     println!("daily peaks of {peaks:?} bytes in the record, and {context_bytes} in a context");
     assert!(context_bytes < 2_000);
-    // After a retirement, the stale writer's saves are deferred with its context until it reads again.
+    // After a retirement, the stale writer's saves may be deferred with its context.
     assert!(peaks.iter().max() < Some(&(HOPELESS_DEFERRALS_MAX * context_bytes)));
     let (early, late) = peaks.split_at(peaks.len() * 2 / 3);
     if suite::is_long() {
