@@ -56,8 +56,8 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
         clap::Error::raw(clap::error::ErrorKind::MissingRequiredArgument, message).exit();
     }
     let operation = match &apply.file {
-        Some(file) => input::plugin_input(file)?,
-        None => input::normalise_json(input::value(&apply.operation.unwrap_or_default())?),
+        Some(file) => input::operation(file)?,
+        None => input::normalise_json(input::save(&apply.operation.unwrap_or_default())?),
     };
     let request = proto::ApplyRequest {
         key: apply.key.unwrap_or_default(),

@@ -7,11 +7,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::limits::edits::SAVE_BYTES_MAX;
 use rejoin_system::text;
 use serde::de::IgnoredAny;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+
+const VALUE_LIMIT: (usize, &str) = (VALUE_BYTES_MAX, "a value");
+const SAVE_LIMIT: (usize, &str) = (SAVE_BYTES_MAX, "a request");
 
 /// A file, or standard input for `-`, with its name for messages.
 pub fn open(path: &Path) -> anyhow::Result<(String, Box<dyn Read + Send>)> {
@@ -25,15 +29,29 @@ pub fn open(path: &Path) -> anyhow::Result<(String, Box<dyn Read + Send>)> {
 
 /// The bytes of an argument, or of standard input for `-`.
 pub fn value(argument: &str) -> anyhow::Result<Bytes> {
+    argument_up_to(argument, VALUE_LIMIT)
+}
+
+/// The same for a save, or its `to`. The node knows whether the bucket accepts so much.
+pub fn save(argument: &str) -> anyhow::Result<Bytes> {
+    argument_up_to(argument, SAVE_LIMIT)
+}
+
+fn argument_up_to(argument: &str, limit: (usize, &str)) -> anyhow::Result<Bytes> {
     if argument == "-" {
-        return read(Path::new("-"));
+        return read(Path::new("-"), limit);
     }
     Ok(Bytes::copy_from_slice(argument.as_bytes()))
 }
 
-/// A file that a plugin parses, such as its params or an operation.
+/// A file that a plugin parses, such as its params.
 pub fn plugin_input(file: &Path) -> anyhow::Result<Bytes> {
-    read(file).map(normalise_json)
+    read(file, VALUE_LIMIT).map(normalise_json)
+}
+
+/// A file with an operation, which may be a save.
+pub fn operation(file: &Path) -> anyhow::Result<Bytes> {
+    read(file, SAVE_LIMIT).map(normalise_json)
 }
 
 /// Converts JSON with a byte order mark to plain UTF-8. Anything else may be binary, and stays as it is.
@@ -57,16 +75,16 @@ pub fn context(argument: &str) -> anyhow::Result<Bytes> {
     Ok(bytes.into())
 }
 
-fn read(path: &Path) -> anyhow::Result<Bytes> {
+fn read(path: &Path, (bytes_max, of): (usize, &str)) -> anyhow::Result<Bytes> {
     let (name, source) = open(path)?;
     let mut bytes = Vec::new();
     source
-        .take(VALUE_BYTES_MAX as u64 + 1)
+        .take(bytes_max as u64 + 1)
         .read_to_end(&mut bytes)
         .with_context(|| format!("reading {name}"))?;
     anyhow::ensure!(
-        bytes.len() <= VALUE_BYTES_MAX,
-        "{name} has more than {VALUE_BYTES_MAX} bytes, the limit of a value"
+        bytes.len() <= bytes_max,
+        "{name} has more than {bytes_max} bytes, the limit of {of}"
     );
     Ok(bytes.into())
 }

@@ -154,7 +154,11 @@ fn print_value(value: &[u8], is_raw: bool) {
 }
 
 pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
-    let value = input::value(&put.value)?;
+    let value = if put.from.is_some() || put.replace {
+        input::save(&put.value)?
+    } else {
+        input::value(&put.value)?
+    };
     let connection = Connection::open(server).await?.with_trace(put.write.trace);
     let context = input::context(put.context.as_deref().unwrap_or_default())?;
     let condition = condition(put.if_absent, put.if_context, put.if_present);

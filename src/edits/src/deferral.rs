@@ -5,9 +5,10 @@
 //! Invariant: a save undoes a stamp only if its writer has also seen one that the stamp rests on, because its context may cover a stamp
 //! that was not shown yet. What its own stamps rest on follows from the context alone, so that all replicas agree on it.
 
+use crate::layout::Layout;
 use crate::node::{FieldNode, GROUND, Intent, Stamp, dots, has};
 use crate::seen::{SaveDot, SeenSaves};
-use crate::twins;
+use crate::twins::{self, FieldKind};
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::rc::Rc;
@@ -33,13 +34,16 @@ struct Descent<'d> {
 pub struct PendingSaves<'d> {
     pub clock: &'d SeenSaves,
     pub deferred: &'d BTreeMap<SaveDot, Deferral>,
-    /// It carries out a single save, which follows all others of its key.
-    pub is_ordered: bool,
 }
 
 impl PendingSaves<'_> {
-    /// Carries out the deferred saves whose dots are in `range`.
-    pub fn carry_out(&self, root: &mut FieldNode, range: impl RangeBounds<SaveDot>) {
+    /// Carries out the deferred saves whose dots are in `range`. A single save that follows all others of its key passes its layout as `ordered`.
+    pub fn carry_out(
+        &self,
+        root: &mut FieldNode,
+        range: impl RangeBounds<SaveDot>,
+        ordered: Option<&Layout>,
+    ) {
         let ground: Rc<[SaveDot]> = [GROUND].into();
         let saves = self.deferred.range(range).map(|(dot, deferral)| {
             let descent = Descent {
@@ -50,11 +54,16 @@ impl PendingSaves<'_> {
             };
             (*dot, descent)
         });
-        self.descend(root, &saves.collect());
+        self.descend(root, &saves.collect(), ordered.map(FieldKind::of_document));
     }
 
     /// All saves find what they have seen before any of it goes, so their order does not matter.
-    fn descend(&self, node: &mut FieldNode, saves: &BTreeMap<SaveDot, Descent>) {
+    fn descend(
+        &self,
+        node: &mut FieldNode,
+        saves: &BTreeMap<SaveDot, Descent>,
+        ordered: Option<FieldKind>,
+    ) {
         let mut saves = BTreeMap::from_iter(
             node.intents
                 .keys()
@@ -71,9 +80,9 @@ impl PendingSaves<'_> {
         let mut removed = Vec::new();
         let mut replaced = Vec::new();
         saves.retain(|dot, save| match node.intents[dot].clone() {
-            Intent::Add if self.is_ordered => false,
-            Intent::Remove if self.is_ordered && !save.shown.is_empty() => {
-                twins::remove(node, save.seen);
+            Intent::Add if ordered.is_some() => false,
+            Intent::Remove if let Some(kind) = ordered.filter(|_| !save.shown.is_empty()) => {
+                twins::remove(node, kind, save.seen);
                 false
             }
             Intent::Add => {
@@ -87,8 +96,8 @@ impl PendingSaves<'_> {
             Intent::Replace => {
                 let served = Rc::clone(&save.covered);
                 save.step(*dot, &node.values);
-                if self.is_ordered {
-                    save.shown = twins::replace(node, (*dot, save.seen), &save.shown).into();
+                if let Some(kind) = ordered {
+                    save.shown = twins::replace(node, kind, (*dot, save.seen), &save.shown).into();
                 }
                 replaced.extend(
                     node.set_aside(&save.shown, &served, |old| self.awaits_only(old, save.seen)),
@@ -122,7 +131,7 @@ impl PendingSaves<'_> {
             .iter_mut()
             .filter(|child| !child.intents.is_empty())
         {
-            self.descend(child, &saves);
+            self.descend(child, &saves, ordered.map(|kind| kind.child(&child.name)));
         }
         removed.sort();
         replaced.sort();

@@ -168,7 +168,7 @@ impl<'a> Document<'a> {
         for (actor, counter) in other.clock.clock {
             self.clock.advance(SaveDot { actor, counter });
         }
-        self.carry_out(.., false);
+        self.carry_out(.., None);
         let removers = Vec::from_iter(self.deferred.values().map(|it| it.seen.clone()));
         self.prune_noting(|dot| removers.iter().any(|seen| seen.covers(dot)))
             .changes
@@ -187,13 +187,12 @@ impl<'a> Document<'a> {
         self.deferred.extend(theirs);
     }
 
-    fn carry_out(&mut self, saves: impl RangeBounds<SaveDot>, is_ordered: bool) {
+    fn carry_out(&mut self, saves: impl RangeBounds<SaveDot>, ordered: Option<&Layout>) {
         let pending = PendingSaves {
             clock: &self.clock,
             deferred: &self.deferred,
-            is_ordered,
         };
-        pending.carry_out(&mut self.root, saves);
+        pending.carry_out(&mut self.root, saves, ordered);
     }
 
     /// After an error, the document must not be used.
@@ -244,7 +243,7 @@ impl<'a> Document<'a> {
                     seen: seen.clone(),
                 },
             );
-            self.carry_out(dot..=dot, is_ordered);
+            self.carry_out(dot..=dot, is_ordered.then_some(layout));
             report(&self.root, dot, "", &mut saved);
         }
         let losses = self.prune_noting(|dot| seen.covers(dot));

@@ -4,10 +4,33 @@
 //!
 //! Invariant: a save that has seen any addition of a field acts on all of it.
 
-use crate::layout::Split;
+use crate::layout::{Layout, Split};
 use crate::node::{Addition, FieldNode, FieldValue, dots, find, has, supports};
 use crate::seen::{SaveDot, SeenSaves};
 use rejoin_json::Json;
+
+/// What the layout says about a field.
+#[derive(Clone, Copy)]
+pub struct FieldKind<'l> {
+    layout: &'l Layout,
+    is_collection: bool,
+}
+
+impl<'l> FieldKind<'l> {
+    pub fn of_document(layout: &'l Layout) -> Self {
+        Self {
+            layout,
+            is_collection: false,
+        }
+    }
+
+    pub fn child(self, name: &str) -> Self {
+        Self {
+            layout: self.layout.child(name),
+            is_collection: self.layout.has_collection(name),
+        }
+    }
+}
 
 fn is_known(node: &FieldNode, seen: &SeenSaves) -> bool {
     node.additions.iter().any(|it| seen.covers(it.dot))
@@ -44,8 +67,8 @@ pub fn unite_containers(node: &mut FieldNode, dot: SaveDot, split: &Split) {
 }
 
 /// Removes a field that the writer knows. Only the members that it does not know stay, with their collection.
-pub fn remove(node: &mut FieldNode, seen: &SeenSaves) {
-    let holders = remove_members(node, seen);
+pub fn remove(node: &mut FieldNode, kind: FieldKind, seen: &SeenSaves) {
+    let holders = remove_members(node, kind, seen);
     node.additions.retain(|it| has(&holders, it.dot));
 }
 
@@ -53,6 +76,7 @@ pub fn remove(node: &mut FieldNode, seen: &SeenSaves) {
 /// to replace.
 pub fn replace(
     node: &mut FieldNode,
+    kind: FieldKind,
     (dot, seen): (SaveDot, &SeenSaves),
     shown: &[SaveDot],
 ) -> Vec<SaveDot> {
@@ -60,24 +84,26 @@ pub fn replace(
     let (containers, others): (Vec<_>, Vec<_>) = shown.iter().partition(|dot| has_parts(**dot));
     let is_united = has_parts(dot);
     if !is_united && !containers.is_empty() {
-        let holders = remove_members(node, seen);
+        let holders = remove_members(node, kind, seen);
         (node.values).retain(|it| it.content.split().is_none() || has(&holders, it.dot));
     }
     others
 }
 
-/// Returns the implied additions that still hold a member.
-fn remove_members(node: &mut FieldNode, seen: &SeenSaves) -> Vec<SaveDot> {
+/// Returns the additions of a collection that still hold a member.
+fn remove_members(node: &mut FieldNode, kind: FieldKind, seen: &SeenSaves) -> Vec<SaveDot> {
     for child in &mut node.children {
         if is_known(child, seen) {
-            remove(child, seen);
+            remove(child, kind.child(&child.name), seen);
         }
     }
     let needed = supports(node.children.iter().flat_map(|child| &child.additions));
     let is_whole = |dot| find(&node.values, dot).is_some_and(|it| it.content.split().is_none());
     dots(node.additions.iter().filter(|it| {
-        it.content == Addition::Implied
-            && !seen.covers(it.dot)
-            && (has(&needed, it.dot) || is_whole(it.dot))
+        let holds_member = match it.content {
+            Addition::Implied => has(&needed, it.dot) || is_whole(it.dot),
+            Addition::Written => has(&needed, it.dot) && kind.is_collection,
+        };
+        holds_member && !seen.covers(it.dot)
     }))
 }

@@ -1,6 +1,7 @@
 //! A hash of a value, as opposed to its text.
 //!
-//! Invariant: equal values have the same hash. Stamps and contexts hold it, so it must never change.
+//! Invariant: equal values have the same hash, and so have fractions that are the same double, because readers rewrite one as the
+//! other. Stamps and contexts hold it, so it must never change.
 
 use crate::Json;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -13,7 +14,13 @@ impl Json<'_> {
         let mix = |part: u64, seed: u64| xxh3_64_with_seed(&part.to_le_bytes(), seed);
         match self {
             Self::Scalar(text) if is_canonical(text) => xxh3_64(text.as_bytes()),
-            Self::Scalar(_) => xxh3_64(self.canonical().as_bytes()),
+            Self::Scalar(_) => {
+                let text = self.canonical();
+                match text.parse::<f64>() {
+                    Ok(double) if text.contains('e') => mix(double.to_bits(), 3),
+                    _ => xxh3_64(text.as_bytes()),
+                }
+            }
             Self::Array(items) => {
                 (items.iter()).fold(1, |hash, item| mix(item.fingerprint(), hash))
             }
@@ -39,6 +46,13 @@ fn is_canonical(scalar: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fraction_has_the_hash_of_its_double() {
+        let hash = |text: &str| Json::parse(text.as_bytes()).unwrap().fingerprint();
+        assert_eq!(hash("0.10000000000000001"), hash("0.1"));
+        assert_ne!(hash("0.1000000000000001"), hash("0.1"));
+    }
 
     #[test]
     fn hashes_are_equal_exactly_if_the_values_are() {

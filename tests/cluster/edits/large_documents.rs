@@ -14,6 +14,7 @@ async fn overfilled_document_is_imported_and_accepts_only_removals() {
     let line = json!({"key": "k", "value": document.to_string()});
     let path = file(&harness, "export.jsonl", &format!("{line}\n"));
     printed(&harness, &format!("import lists {path}")).await;
+    let mut own = None;
     // One of the two nodes has to forward the save.
     for (node, field) in [(0, "c"), (1, "d")] {
         let list = List::new(&harness, node, "lists");
@@ -28,13 +29,19 @@ async fn overfilled_document_is_imported_and_accepts_only_removals() {
         document.as_object_mut().unwrap().remove(field);
         let saved = list.try_save(&read, document.clone()).await;
         assert_eq!(saved.status, 204);
-        if field == "d" {
-            let own = Read::own(&saved, document.clone());
-            assert_eq!(
-                list.save(&own, json!({"e": 1})).await.value,
-                json!({"e": 1})
-            );
-        }
+        own = Some(Read::own(&saved, document.clone()));
     }
+    let Read { value, context } = own.unwrap();
+    let save = json!({"from": value, "to": {"e": 1}}).to_string();
+    let path = file(&harness, "save.json", &save);
+    printed(
+        &harness,
+        &format!("apply lists k --file {path} --context {context}"),
+    )
+    .await;
+    assert_eq!(
+        List::new(&harness, 0, "lists").get().await.value,
+        json!({"e": 1})
+    );
     harness.end().await;
 }

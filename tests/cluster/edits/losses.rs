@@ -1,6 +1,6 @@
 //! The inbox lists what a document has lost, and a restore does not bring removed items back unasked.
 
-use super::lists::{List, assert_fails, printed};
+use super::lists::{List, Read, assert_fails, printed};
 use crate::harness::{Harness, until};
 use serde_json::{Value, json};
 
@@ -43,6 +43,27 @@ async fn voided_and_overruled_changes_are_listed_and_an_old_conflict_ends() {
     })
     .await;
     assert_eq!(list.get().await.value, json!({"title": "c"}));
+    harness.end().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn open_conflict_keeps_its_age_when_another_field_is_saved() {
+    let harness = Harness::of(1).await;
+    harness.edit("bucket create lists --edits --n 1").await;
+    let list = List::new(&harness, 0, "lists");
+    list.conflict().await;
+    let old = async || {
+        printed(&harness, "inbox list lists --older-than 2s")
+            .await
+            .len()
+    };
+    until("the conflict is old", async || old().await == 1).await;
+    let read = Read::own(&list.try_get().await, json!({"milk": 2, "tea": 1}));
+    let saved = list
+        .try_save(&read, json!({"milk": 2, "tea": 1, "jam": 1}))
+        .await;
+    assert_eq!((saved.status, old().await), (204, 1));
     harness.end().await;
 }
 

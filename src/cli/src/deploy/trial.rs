@@ -23,10 +23,11 @@ use rejoin_core::reconcile::answer::{Answer, Judgement};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::review::{ReviewedWrite, WriteAction};
 use rejoin_core::reconcile::siblings::Siblings;
+use rejoin_edits::Layout;
 use rejoin_sandbox::fixtures::host_failure;
 use rejoin_sandbox::library::{Admitted, Library};
 use rejoin_server::plugins::edits_choice::merges_parts;
-use rejoin_server::plugins::layout::layout_of;
+use rejoin_server::plugins::layout::{check_change, layout_of};
 use rejoin_wire::bucket::decode;
 use rejoin_wire::proto::v1 as proto;
 use serde::de::IgnoredAny;
@@ -114,7 +115,11 @@ async fn check(
     if role == VALIDATOR {
         return Ok(());
     }
-    layout_of(&admitted, plan.wanted.edits()).map_err(|why| refused(&why))?;
+    let layout = layout_of(&admitted, plan.wanted.edits()).map_err(|why| refused(&why))?;
+    let found = plan.found.as_ref().filter(|_| !plan.allows_layout_change);
+    if let Some(Ok(kept)) = found.map(|bucket| Layout::parse(bucket.layout.as_bytes())) {
+        check_change(&kept, &layout).map_err(|why| refused(&why))?;
+    }
     if merges_parts(&admitted) {
         plan.check_edits_line()?;
     }

@@ -8,7 +8,7 @@ use super::quorum_tracker::QuorumTracker;
 use super::token::{TokenId, TokenUse};
 use super::warning::Warning;
 use crate::bucket::zones::QuorumScope;
-use crate::bucket::{Ack, PropertiesError};
+use crate::bucket::{Ack, Properties, PropertiesError};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
 use crate::causality::trail::RequestTag;
@@ -155,6 +155,15 @@ impl PutRequest {
         } else {
             self.options.zones.quorum
         }
+    }
+
+    /// A partition can overfill a document. A save that shortens it passes here, and its draft is refused if it does more than remove.
+    pub fn check_version(&self, bucket: &Properties) -> Result<(), VersionError> {
+        let bytes = self.version.bytes().map_or(0, Bytes::len);
+        if bucket.merges_edits() && (self.terms.is_forced || bytes < self.terms.base.len()) {
+            return self.version.check_labels();
+        }
+        self.version.check(bucket.value_bytes_max)
     }
 
     /// What its receipt says; none without a request id. Contexts, quorums and times may differ between attempts.

@@ -86,6 +86,20 @@ fn member_that_the_remover_does_not_know_outlives_its_collection() {
 }
 
 #[test]
+fn either_beginner_of_a_collection_removes_only_its_own_members() {
+    for first in ["{}", r#"{"tags":null}"#] {
+        for (remover, left) in [(0, r#"{"tags":[3]}"#), (1, r#"{"tags":[1]}"#)] {
+            let mut replica = ordered(first);
+            let mut writers = [replica.read(), replica.read()];
+            replica.save(&mut writers[0], Some(r#"{"tags":[1,2]}"#));
+            replica.save(&mut writers[1], Some(r#"{"tags":[2,3]}"#));
+            replica.save(&mut writers[remover], Some("{}"));
+            shows(&replica, left);
+        }
+    }
+}
+
+#[test]
 fn namesake_that_was_added_later_is_left_alone() {
     let item = r#"{"items":[{"id":1,"n":5}]}"#;
     for late in [r#"{"items":[]}"#, r#"{"items":[{"id":1,"n":1}]}"#] {

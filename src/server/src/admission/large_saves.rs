@@ -9,14 +9,20 @@ use super::deadline::Deadline;
 use rejoin_core::coordinator::request::{PutError, PutRequest};
 use rejoin_core::limits::edits::{LARGE_SAVE_BYTES, LARGE_SAVE_MS_MAX, LARGE_SAVES_BYTES_MAX};
 use std::pin::pin;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+
+/// A save that has waited needs this many times what the latest one took.
+const TIME_MARGIN: u64 = 4;
 
 pub struct LargeSaves {
     /// One permit for each `LARGE_SAVE_BYTES`.
     room: Semaphore,
     permits: usize,
+    /// How long the latest save has kept its room.
+    latest_ms: AtomicU64,
 }
 
 impl LargeSaves {
@@ -25,6 +31,7 @@ impl LargeSaves {
         Self {
             room: Semaphore::new(permits),
             permits,
+            latest_ms: AtomicU64::new(0),
         }
     }
 
@@ -34,24 +41,29 @@ impl LargeSaves {
         self.permits.min(bytes / LARGE_SAVE_BYTES)
     }
 
-    /// Starts the save when there is room, unless half of its time passes first.
+    /// Starts the save when there is room, unless it would hardly end in time by then.
     pub async fn run<T>(
         &self,
         size: usize,
         deadline: Deadline,
         save: impl Future<Output = Result<T, PutError>>,
     ) -> Result<T, PutError> {
-        let patience = Duration::from_millis(deadline.left_ms() / 2);
+        let left_ms = deadline.left_ms();
+        let needed_ms = TIME_MARGIN * self.latest_ms.load(Ordering::Relaxed);
+        let patience = Duration::from_millis(left_ms.saturating_sub(needed_ms).min(left_ms / 2));
         let Ok(Ok(room)) = timeout(patience, self.room.acquire_many(size as u32)).await else {
             let limit = self.permits / size;
             return Err(PutError::Overloaded { limit });
         };
         let mut save = pin!(save);
-        if let Ok(outcome) = timeout(Duration::from_millis(LARGE_SAVE_MS_MAX), &mut save).await {
-            return outcome;
-        }
+        let begun = Instant::now();
+        let early = timeout(Duration::from_millis(LARGE_SAVE_MS_MAX), &mut save).await;
+        (self.latest_ms).store(begun.elapsed().as_millis() as u64, Ordering::Relaxed);
         drop(room);
-        save.await
+        match early {
+            Ok(outcome) => outcome,
+            Err(_) => save.await,
+        }
     }
 }
 

@@ -44,7 +44,7 @@ impl Permission {
     /// Checks the request against the current access file.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(crate) fn admit(&self, asked: &impl RequestScope) -> Result<(), Status> {
-        if asked.is_privileged() && !self.is_admin() {
+        if asked.is_privileged() && !self.is_judged_as_admin(true) {
             return Err(self.refuse(&AccessRefusal::NotAdmin));
         }
         let bucket = match self.rule.map(|rule| rule.need) {
@@ -58,7 +58,7 @@ impl Permission {
     /// Checks one element of a stream.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(crate) fn admit_element(&self, asked: &impl RequestScope) -> Result<(), Status> {
-        if asked.is_privileged() && !self.is_admin() {
+        if asked.is_privileged() && !self.is_judged_as_admin(true) {
             return Err(self.refuse(&AccessRefusal::NotAdmin));
         }
         // An element without a bucket is checked against the empty name, which no bucket has.
@@ -140,13 +140,14 @@ impl Permission {
         self.has(|rights| rights.is_admin)
     }
 
-    /// In development everybody has an admin's rights, but a validator judges their writes as it would an application's. Only an
-    /// import needs more there: it puts the states of a type.
-    pub(crate) fn is_judged_as_admin(&self, puts_state: bool) -> bool {
+    /// In development everybody has an admin's rights, but a validator judges their writes as it would an application's. A
+    /// caller without a name may still do an operator's work there: force a write, or import the states of a type.
+    pub(crate) fn is_judged_as_admin(&self, is_operators_work: bool) -> bool {
         if !self.client.access.takes_names_on_trust() {
             return self.is_admin();
         }
-        self.caller_name() == DEVELOPMENT_ADMIN || (puts_state && self.caller_name().is_empty())
+        self.caller_name() == DEVELOPMENT_ADMIN
+            || (is_operators_work && self.caller_name().is_empty())
     }
 
     fn has(&self, judge: impl FnOnce(&Rights) -> bool) -> bool {

@@ -283,9 +283,13 @@ impl InboxService {
             .map(|version| version.written_at_ms)
             .collect();
         times.sort_unstable();
-        let (Resolved::Siblings { reason }, Some(since_ms)) = (found.resolved, times.get(1)) else {
+        let (Resolved::Siblings { reason }, [first, second, ..]) = (found.resolved, &times[..])
+        else {
             return Ok(None);
         };
+        // A document's latest sibling has the time of its last save, whichever field that changed.
+        let is_document = found.siblings.iter().any(|(_, it)| it.stamps.is_some());
+        let since_ms = if is_document { first } else { second };
         let conflict = proto::Conflict {
             key: key.bytes().clone(),
             siblings: times.len() as u32,

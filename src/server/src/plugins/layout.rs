@@ -47,19 +47,25 @@ impl BindingChecks<'_> {
                 "nodes of 0.5.0 do not know the rule `whole`; use it when all nodes have been upgraded".to_owned(),
             ));
         }
-        let kept = before
+        if let Some(kept) = before
             .filter(|_| !allows_change)
-            .and_then(Properties::layout);
-        if let Some(path) = kept.and_then(|kept| kept.changed_path(&layout)) {
-            return Err(refused(format!(
-                "the bucket merges edits, and its resolver has declared how `{path}` is split; under another rule, a writer who has missed a change of that field is refused, and has to get the document again. To change it anyway, pass `--allow-layout-change`, write `allow-layout-change = true` in a deploy file, or set `allow_layout_change` in the request"
-            )));
+            .and_then(Properties::layout)
+        {
+            check_change(kept, &layout)
+                .map_err(|why| refused(format!("the new resolver {why}")))?;
         }
         if let BucketKind::Edits(declared) = &mut wanted.kind {
             *declared = layout.into();
         }
         Ok(())
     }
+}
+
+/// Fails with the reason if a field that `kept` declares is split in another way.
+pub fn check_change(kept: &Layout, layout: &Layout) -> Result<(), String> {
+    kept.changed_path(layout).map_or(Ok(()), |path| Err(format!(
+        "changes how `{path}` is split, which the bucket's present one has declared. A writer who has missed a change of that field would then have to get the document again. To bind it anyway, pass `--allow-layout-change`, write `allow-layout-change = true` in a deploy file, or set `allow_layout_change` in the request"
+    )))
 }
 
 /// For a change of the arrays whose members merge one by one.

@@ -48,7 +48,7 @@ impl PutPreview {
         me: &NodeId,
         wall_ms: u64,
     ) -> Result<Self, PutError> {
-        request.version.check(properties.value_bytes_max)?;
+        request.check_version(&properties)?;
         request.terms.request_id.clear();
         let write = ClientWrite {
             origin: PutOrigin::Client(ClientId(0)),

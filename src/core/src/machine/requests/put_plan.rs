@@ -78,15 +78,7 @@ impl<'a> PutPlan<'a> {
                 "the bucket {name} has no type, so it takes no operations; put a value, or create a bucket with `--type` or `--edits`"
             )));
         }
-        // A partition can overfill a document. Its draft is refused if such a save does more than remove.
-        let bytes = request.version.bytes().map_or(0, |value| value.len());
-        if properties.merges_edits()
-            && (request.terms.is_forced || bytes < request.terms.base.len())
-        {
-            request.version.check_labels()?;
-        } else {
-            request.version.check(properties.value_bytes_max)?;
-        }
+        request.check_version(properties)?;
         Ok(plan)
     }
 

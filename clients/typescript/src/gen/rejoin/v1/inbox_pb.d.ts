@@ -34,7 +34,7 @@ export declare type Conflict = Message<"rejoin.v1.Conflict"> & {
   siblings: number;
 
   /**
-   * Since the second of them was written, by the clocks of its coordinator and of the queried node.
+   * Since the second of them was written, or in a bucket that merges edits the first, by the clocks of its coordinator and of the queried node.
    *
    * @generated from field: uint64 age_ms = 3;
    */
