@@ -255,7 +255,7 @@ async fn values(table: &mut Table) {
         "BAD_VALUE",
         hint,
     );
-    let giant = "v".repeat(3 * MIB);
+    let giant = "v".repeat(4 * MIB);
     let came = node.try_put(putting("notes", "key", &giant)).await;
     // Refused before it is read, by gRPC itself.
     table.row(
@@ -263,7 +263,7 @@ async fn values(table: &mut Table) {
         came,
         Code::OutOfRange,
         "MESSAGE_TOO_LARGE",
-        "the limit is: 3145728 bytes",
+        "the limit is: 4194304 bytes",
     );
     let long_type = proto::PutRequest {
         content_type: "t".repeat(129),

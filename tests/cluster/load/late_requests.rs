@@ -187,10 +187,10 @@ async fn a_put_forwarded_to_a_stopped_node_does_not_appear_when_it_resumes() {
     for key in late {
         drop(put(early, "early").await);
         harness.pause(STOPPED).await;
-        if put(key, "late")
-            .await
-            .is_err_and(|status| error_info(&status).1["outcome"] == "unknown")
-        {
+        // The client's own timer can also end the call first, and then says nothing of where the put went.
+        if put(key, "late").await.is_err_and(|status| {
+            status.code() != tonic::Code::Cancelled && error_info(&status).1["outcome"] == "unknown"
+        }) {
             failed = Some(key);
             break;
         }

@@ -1,5 +1,6 @@
 //! Validators, and the deletes that skip them.
 
+mod development;
 pub mod forced_deletes;
 pub mod forum;
 pub mod json_schema;

@@ -1,7 +1,7 @@
 //! The documents that a context came with, in a bucket that merges edits, so that a save cannot name another one in `from`.
 //!
 //! They travel in the context's node name, which such a bucket does not need, and which released clients and nodes pass on unread.
-//! That leaves room for three whole hashes. With more siblings, each hash is shorter.
+//! That leaves room for three whole hashes. With more siblings, each hash is shorter: in an entity tag of 16, a wrong document passes once in 16 times.
 //!
 //! Invariant: a document that was shown always matches. This finds mistakes, not forgery.
 
@@ -77,7 +77,11 @@ mod tests {
                 let (kept, read) = ShownDocuments::split_name(&text);
                 assert_eq!(kept, if name.len() == 64 { "" } else { name });
                 assert!((0..count).all(|it| read.may_include(fingerprint(it))));
-                assert!(!read.may_include(fingerprint(99)), "{text}");
+                let mistaken = (100..1_100).filter(|it| read.may_include(fingerprint(*it)));
+                assert!(
+                    mistaken.count() <= if count <= 6 { 0 } else { 80 },
+                    "{text}"
+                );
             }
         }
         assert!(ShownDocuments::new(0..17).may_include(99));

@@ -28,6 +28,7 @@ use crate::telemetry::Instruments;
 use crate::telemetry::metrics::label::{Operation, RequestOutcome};
 use changes::FeedService;
 use merge_review::MergeReview;
+use rejoin_core::causality::document::context_of;
 use rejoin_core::causality::object::Object;
 use rejoin_core::limits::BATCHES_MAX;
 use rejoin_core::names::BucketName;
@@ -97,6 +98,7 @@ impl KvService {
             let shown = (&mut reply.versions, &mut reply.resolved);
             // Half, so that the siblings are still in time if the validator is not.
             Box::pin(check.apply(&self.host, &key, &object, shown, left_ms / 2)).await?;
+            reply.context.documents = context_of(&object, &reply.versions).documents;
         }
         let is_query_answer = query.is_some();
         let viewer = match query {

@@ -1,6 +1,6 @@
 //! A development node judges a write as a secured one does.
 
-use super::lists::{List, push};
+use crate::edits::lists::{List, push};
 use crate::harness::Harness;
 use crate::validators::forum::{WALL, assert_refused};
 
@@ -15,7 +15,7 @@ export function validate(next, { action, caller }) {
 async fn callers_name_themselves_and_only_the_admin_is_exempt() {
     let harness = Harness::in_zones(1, 1, 0, &[("REJOIN_DEVELOPMENT", "true")]).await;
     push(&harness, "orders.js", ORDERS).await;
-    let create = format!("bucket create orders --edits --n 1 --validator orders {WALL}");
+    let create = format!("bucket create orders --n 1 --validator orders {WALL}");
     harness.edit(&create).await;
     let order = List::new(&harness, 0, "orders");
     let put = async |token: &str, by: &str, total: &str| {
