@@ -163,7 +163,7 @@ impl SaveDifference<'_> {
             {
                 return Err(DocumentError::resplit());
             }
-            resplit::drop_united(node);
+            resplit::begin_conversion(node);
         }
         node.intents.insert(self.dot, Intent::Replace);
         // A collection that takes the place of null has new members like any other.

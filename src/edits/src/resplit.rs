@@ -60,7 +60,17 @@ pub fn has_seen_all<'a>(
 }
 
 /// Makes way for the value with which a save converts the field.
-pub fn drop_united(node: &mut FieldNode) {
+///
+/// That value replaces what deferred saves have added to the list. Their removals alone would take a changed member out of a list
+/// that has yet to arrive.
+pub fn begin_conversion(node: &mut FieldNode) {
+    drop_united(node);
+    for member in &mut node.children {
+        member.visit_mut(&mut |part| part.intents.clear());
+    }
+}
+
+fn drop_united(node: &mut FieldNode) {
     node.values.retain(|value| value.dot != UNITED);
 }
 
@@ -132,6 +142,8 @@ pub fn unite_diverged<'a>(
         (own != other).then(|| (own.clone(), other.clone()))
     });
     if let Some((my_split, their_split)) = splits {
+        share_supports(mine, theirs);
+        share_supports(theirs, mine);
         for child in mine.children.iter_mut().chain(&mut theirs.children) {
             unite_remnants(child, &Layout::Auto);
         }
@@ -152,6 +164,15 @@ pub fn unite_diverged<'a>(
     for child in mine.children.iter_mut().filter(|child| is_opened(child)) {
         if let Some(other) = containers.get_mut(&child.name) {
             unite_diverged(child, other, [my_clock, their_clock]);
+        }
+    }
+}
+
+/// A list that still waits for its document on one side is not shown there, and would seem to have lost all its members.
+fn share_supports(node: &mut FieldNode, other: &FieldNode) {
+    for value in node.values.iter_mut().filter(|value| value.is_waiting) {
+        if let Some(same) = find(&other.values, value.dot) {
+            value.also_rest_on(&same.rests_on);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Saves of a list that an earlier layout has split in another way.
 
-use crate::replica::{Base, json, load, variants};
+use crate::replica::{Base, Replica, json, load, variants};
 use rejoin_edits::{
     Document, DocumentEdit, DocumentError, Layout, Save, SaveActor, SaveDot, StoredDocument,
 };
@@ -266,4 +266,46 @@ fn writer_who_has_missed_the_replacement_of_a_lists_object_is_refused() {
     }
     key.update(r#"{"items":{"tags":[2,4]}}"#);
     assert_eq!(key.read().documents, [r#"{"items":{"tags":[2,4]}}"#]);
+}
+
+/// A node of one side of a partition, whose list is split by this rule.
+fn follow(replica: &mut Replica, list: &str) {
+    let layout = format!(r#"{{"fields": {{"items": {list}}}}}"#);
+    replica.layout = Layout::parse(layout.as_bytes()).unwrap();
+}
+
+fn named(names: &str) -> String {
+    let items = names.chars().map(|name| format!(r#"{{"name":"{name}"}}"#));
+    format!(r#"{{"items":[{}]}}"#, Vec::from_iter(items).join(","))
+}
+
+#[test]
+fn list_that_waits_for_its_document_is_not_taken_for_empty_when_two_splits_meet() {
+    let [mut home, mut fallback] = [1, 2].map(|node| Replica::new(node, r#""auto""#));
+    home.update(&named("ab"));
+    let mut one = home.read();
+    fallback.save(&mut one, Some(&named("abc")));
+    let mut two = one.clone();
+    home.join(&fallback);
+    follow(&mut home, r#""set""#);
+    home.save(&mut one, Some(&named("abcd")));
+    follow(&mut fallback, r#"{"by": "name"}"#);
+    fallback.save(&mut two, Some(&named("abce")));
+    let mut joined = home.load();
+    joined.join(fallback.load());
+    assert_eq!(variants(&mut joined, &home.layout), [json(&named("abcde"))]);
+}
+
+#[test]
+fn deferred_change_that_a_conversion_has_taken_in_empties_no_other_list() {
+    let [mut here, mut there] = [1, 2].map(|node| Replica::new(node, r#""auto""#));
+    here.update(&named("ab"));
+    there.join(&here);
+    here.update(&named("abc"));
+    follow(&mut there, r#""set""#);
+    there.save(&mut here.read(), Some(&named("aBc")));
+    follow(&mut there, r#""single""#);
+    there.update(&named("aBd"));
+    there.join(&here);
+    assert_eq!(there.read().documents, [named("aBd"), named("abc")]);
 }
