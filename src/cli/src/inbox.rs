@@ -252,7 +252,8 @@ impl Display for ConflictView {
 impl Display for DiscardedView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { key, cause, .. } = self;
-        let (path, value) = (one_line(&self.path), one_line(&self.value));
+        let path = one_line(&self.path);
+        let value = one_line(&self.value);
         let age = duration(self.age_ms);
         write!(f, "{key}  {cause}  {age} old  {path} = {value}")
     }

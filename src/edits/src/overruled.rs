@@ -60,7 +60,8 @@ impl OverruledSearch {
             }
         }
         let served = supports(winners.iter().copied());
-        let (winners, losers) = (dots(winners), dots(losers));
+        let winners = dots(winners);
+        let losers = dots(losers);
         if self.ends_before_ms.is_some() && !losers.is_empty() {
             end(node, &losers, &served);
         }

@@ -44,10 +44,8 @@ impl DivergedDocuments {
             }
             self.count += 1;
             if self.named.len() < NAMED_MAX {
-                let (bucket, key) = (
-                    record.key.bucket().plain(),
-                    BytesView::key(record.key.bytes()),
-                );
+                let bucket = record.key.bucket().plain();
+                let key = BytesView::key(record.key.bytes());
                 self.named.push(format!("{bucket}/{key}"));
             }
         }

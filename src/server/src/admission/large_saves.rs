@@ -76,7 +76,8 @@ mod tests {
     #[tokio::test]
     async fn save_without_room_is_refused_unstarted_or_waits_for_a_stuck_one() {
         let saves = LargeSaves::new(1);
-        let (half, patient) = (saves.permits / 2, Deadline::after(600_000));
+        let half = saves.permits / 2;
+        let patient = Deadline::after(600_000);
         let mut stuck = [(); 2].map(|()| Box::pin(saves.run::<()>(half, patient, pending())));
         for save in &mut stuck {
             assert!(save.now_or_never().is_none());
