@@ -81,6 +81,8 @@ struct Session {
     added: BTreeSet<u64>,
     /// By any save that may have been stored.
     removed: BTreeSet<u64>,
+    /// Siblings had these under two names, and a writer has kept one name. That removes the member from the other sibling.
+    renamed: BTreeSet<u64>,
     last_number: u64,
     log: String,
 }
@@ -164,6 +166,7 @@ impl Session {
             list: LISTS[0],
             added: (0..ORIGINALS).collect(),
             removed: BTreeSet::new(),
+            renamed: BTreeSet::new(),
             last_number: ORIGINALS,
             log: String::new(),
         };
@@ -226,7 +229,8 @@ impl Session {
                 return Err(Anomaly::Lost);
             }
             let mut siblings = shown.chunks(1);
-            if *number < ORIGINALS && siblings.any(|one| !members(one).contains_key(number)) {
+            let is_original = *number < ORIGINALS && !self.renamed.contains(number);
+            if is_original && siblings.any(|one| !members(one).contains_key(number)) {
                 return Err(Anomaly::Partial);
             }
         }
@@ -300,6 +304,14 @@ impl Session {
             let is_dropped = |id: &u64| from.iter().any(|old| count(old, id) > count(&to, id));
             self.removed
                 .extend(members(&from).into_keys().filter(is_dropped));
+            let names = |document| {
+                BTreeSet::from_iter(self::items(document).iter().map(|it| self.name_of(it)))
+            };
+            let kept = &names(&to) | &names(&from[0]);
+            let others = from[1..].iter().flat_map(self::items);
+            let dropped = Vec::from_iter(others.filter(|item| !kept.contains(&self.name_of(item))));
+            self.renamed
+                .extend(dropped.iter().filter_map(|item| item["id"].as_u64()));
         }
         match outcome {
             Ok(reply) => {

@@ -85,7 +85,16 @@ impl Service {
                 self.send_until(client, write.request, write.ends_ms);
                 None
             }
-            Err(PutError::Final(error)) => Some((client, Outcome::Put(Err(*error)))),
+            Err(PutError::Final(error)) if error.is_verdict() => {
+                Some((client, Outcome::Put(Err(*error))))
+            }
+            // The token is spent, and the reason is lost. The clients then ask again with a new one.
+            Err(PutError::Final(_)) => {
+                let node = self.any_serving();
+                let left_ms = write.ends_ms.saturating_sub(self.cluster.now_ms);
+                self.send_with_token(node, client, write.request, left_ms);
+                None
+            }
             outcome => Some((client, Outcome::Put(outcome))),
         }
     }
