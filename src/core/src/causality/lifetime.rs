@@ -54,10 +54,11 @@ impl Lifetime {
 
 /// The object in which each value has the expiry of the life that it belongs to. One that a delete has voided has always been expired.
 pub fn with_shared_expiry(object: &Object) -> Cow<'_, Object> {
-    if !object.values().any(|value| object.has_ended(value)) {
+    let has_ended = object.ended_lives();
+    if !object.values().any(&has_ended) {
         return with_joined_lives(object);
     }
-    let expiry = |value: &Version| object.has_ended(value).then_some(0).or(value.expires_at_ms);
+    let expiry = |value: &Version| has_ended(value).then_some(0).or(value.expires_at_ms);
     Cow::Owned(with_joined_lives(&with_expiries(object, expiry)).into_owned())
 }
 

@@ -12,6 +12,7 @@ use super::object::Object;
 use super::version::Version;
 use crate::codec::Writer;
 use crate::limits::writes::{LIFE_MARKS_MAX, MARKS_MAX, WRITER_MARKS_MIN};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -43,19 +44,27 @@ pub enum LifeStep {
 }
 
 impl Object {
-    /// Whether one of its values belongs to a life that a delete has ended.
-    pub fn has_ended(&self, value: &Version) -> bool {
-        let others = || self.versions().flat_map(|(_, other)| other.marks());
-        let is_outnumbered = |own: Dot| {
-            others().any(|other| other.actor == own.actor && other.counter > own.counter)
-        };
-        let is_deleted = |own: Dot| {
-            others().any(|other| other.actor == own.actor && other.counter >= own.counter)
-        };
-        lives(value).any(is_outnumbered)
-            || of_kind(value, FIRST_WRITE)
-                .map(deleted_up_to)
-                .any(is_deleted)
+    /// Returns the test of whether one of its values belongs to a life that a delete has ended.
+    pub fn ended_lives(&self) -> impl Fn(&Version) -> bool + use<> {
+        let mut highest = BTreeMap::<Actor, u64>::new();
+        for mark in self.versions().flat_map(|(_, version)| version.marks()) {
+            let counter = highest.entry(mark.actor).or_default();
+            *counter = mark.counter.max(*counter);
+        }
+        move |value| {
+            let is_outnumbered = |own: Dot| highest.get(&own.actor) > Some(&own.counter);
+            let is_deleted = |own: Dot| highest.get(&own.actor) >= Some(&own.counter);
+            lives(value).any(is_outnumbered)
+                || of_kind(value, FIRST_WRITE)
+                    .map(deleted_up_to)
+                    .any(is_deleted)
+        }
+    }
+
+    /// Its values, without those whose life a delete has ended.
+    pub fn unended_values(&self) -> impl Iterator<Item = &Version> {
+        let has_ended = self.ended_lives();
+        self.values().filter(move |value| !has_ended(value))
     }
 
     pub fn has_life_marks(&self) -> bool {
@@ -89,7 +98,8 @@ impl Object {
         context: &Context,
         wall_ms: u64,
     ) -> Vec<Dot> {
-        let is_current = |version: &Version| !version.is_tombstone() && !self.has_ended(version);
+        let has_ended = self.ended_lives();
+        let is_current = |version: &Version| !version.is_tombstone() && !has_ended(version);
         let mut versions = Vec::from_iter(self.versions());
         // If not all marks fit, those of the oldest creation stay. Most callers have seen that one.
         let since_ms = |version: &Version| version.trail.as_ref().map(|it| it.since_ms());
@@ -240,8 +250,7 @@ mod tests {
     /// The nodes whose states are left when both objects meet.
     fn left(mut one: Object, other: Object) -> Vec<String> {
         one.sync(other);
-        let values = one.values().filter(|value| !one.has_ended(value));
-        let values = values.filter_map(Version::bytes);
+        let values = one.unended_values().filter_map(Version::bytes);
         Vec::from_iter(values.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
     }
 

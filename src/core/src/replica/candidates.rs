@@ -46,7 +46,7 @@ impl Removable {
         if let Some(until_ms) = object.kept_until_ms() {
             return Some(Self::Expiring(until_ms));
         }
-        if object.values().all(|value| object.has_ended(value)) {
+        if object.unended_values().next().is_none() {
             let times = object.versions().map(|(_, version)| version.written_at_ms);
             return Some(Self::Deleted(times.max().unwrap_or(0)));
         }

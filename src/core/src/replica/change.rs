@@ -30,8 +30,7 @@ impl KeyChange {
     /// The change event for `object`, which is now stored under `key`.
     pub fn of(key: &Key, object: &Object) -> Self {
         let expiries = object
-            .values()
-            .filter(|value| !object.has_ended(value))
+            .unended_values()
             .map(|version| version.expires_at_ms.unwrap_or(u64::MAX));
         let standing = object.versions().count();
         let mut dots = Vec::with_capacity(standing.min(CHANGE_DOTS_MAX)); // Many are held for long.

@@ -226,10 +226,8 @@ fn may_have_rivals(object: &Object) -> bool {
 impl KeyFilter {
     fn is_met(self, object: &Object, wall_ms: u64) -> bool {
         let live = object.live(wall_ms);
-        let values = live
-            .filter(|value| !object.has_ended(value))
-            .take(2)
-            .count();
+        let has_ended = object.ended_lives();
+        let values = live.filter(|value| !has_ended(value)).take(2).count();
         match self {
             Self::Live => values > 0 && !is_voided(object),
             Self::InConflict | Self::WithLosses => {

@@ -32,7 +32,7 @@ impl Usage {
         if key.is_receipt() {
             return Self::default();
         }
-        let has_value = object.values().any(|value| !object.has_ended(value)) && !is_voided(object);
+        let has_value = object.unended_values().next().is_some() && !is_voided(object);
         let values = object.values().filter_map(Version::bytes).map(Bytes::len);
         let bytes = key.bytes().len() + values.sum::<usize>();
         Self {

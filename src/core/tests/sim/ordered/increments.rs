@@ -223,7 +223,8 @@ impl Run {
         for version in &expired {
             self.excuse(Counter::merged([version]).sum());
         }
-        let sum = Counter::merged(object.live(wall_ms).filter(|it| !object.has_ended(it))).sum();
+        let has_ended = object.ended_lives();
+        let sum = Counter::merged(object.live(wall_ms).filter(|it| !has_ended(it))).sum();
         for (record, number) in self.increments.iter().zip(0..) {
             let is_there = count_in(sum, number) > 0;
             let is_owed = record.is_acknowledged && !record.may_vanish;
