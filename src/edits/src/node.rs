@@ -8,7 +8,7 @@ use crate::layout::{Layout, Name, Split};
 use crate::losses::{LossCause, Losses};
 use crate::seen::{SaveActor, SaveDot};
 use rejoin_json::Json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// What the additions of the whole document rest on.
@@ -177,19 +177,13 @@ impl<'a> FieldNode<'a> {
             find(&self.additions, *dot).is_some_and(|addition| addition.rests_on_any(containers))
         };
         let serving = self.values.iter();
-        let mut values = Vec::from_iter(serving.filter(|value| value.serves().any(is_shown)));
-        if values.iter().any(|value| !value.is_spare()) {
-            values.retain(|value| !value.is_spare());
-        }
-        values
+        without_superseded(serving.filter(|value| value.serves().any(is_shown)))
     }
 
-    /// The values that a reader gets if all the field's additions are shown: the spare ones only if there is no other.
-    pub fn shown_values(&self) -> impl Iterator<Item = &Stamp<FieldValue<'a>>> {
+    /// The values that a reader gets if all the field's additions are shown.
+    pub fn shown_values(&self) -> impl Iterator<Item = &Stamp<FieldValue<'a>>> + Clone {
         let serving = self.values.iter();
-        let serving = serving.filter(|value| value.serves().next().is_some());
-        let are_spare = serving.clone().all(Stamp::is_spare);
-        serving.filter(move |value| are_spare || !value.is_spare())
+        without_superseded(serving.filter(|value| value.serves().next().is_some())).into_iter()
     }
 
     /// The index of the child for each of these distinct names. A missing one is made right after its predecessor.
@@ -462,6 +456,24 @@ impl<'a> FieldNode<'a> {
         };
         names.iter().map(index_of).collect()
     }
+}
+
+/// Spares are shown only if there is no other value. A successor that has become spare itself still hides the spare that it replaced.
+fn without_superseded<'s, T>(values: impl Iterator<Item = &'s Stamp<T>>) -> Vec<&'s Stamp<T>> {
+    let mut values = Vec::from_iter(values);
+    if values.iter().any(|value| !value.is_spare()) {
+        values.retain(|value| !value.is_spare());
+        return values;
+    }
+    let served = BTreeSet::from_iter(values.iter().flat_map(|value| value.serves()));
+    let has_successor = |value: &&Stamp<T>| {
+        let mut ceded = value.ceded.iter().flat_map(|ceded| ceded.iter());
+        ceded.any(|dot| served.contains(dot))
+    };
+    if !values.iter().all(has_successor) {
+        values.retain(|value| !has_successor(value));
+    }
+    values
 }
 
 pub fn has(dots: &[SaveDot], dot: SaveDot) -> bool {

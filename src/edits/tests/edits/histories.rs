@@ -378,6 +378,13 @@ fn stale_save_is_not_refused_under_a_rule_that_has_never_changed() {
     World::new(3_266, Mutant::None).run().unwrap();
 }
 
+/// `null` replaces an object, and then loses to another object that is itself replaced. Only spares are left.
+#[test]
+fn replaced_value_stays_hidden_when_its_successor_is_spare_too() {
+    let world = World::new(69_307_074_195_552_258, Mutant::None);
+    world.run().unwrap();
+}
+
 #[test]
 fn variants_without_deferral_or_own_dots_are_caught() {
     for mutant in [Mutant::NoDeferral, Mutant::NoOwnDots] {
