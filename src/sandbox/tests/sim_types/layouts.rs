@@ -27,13 +27,14 @@ const MOVES: usize = 30;
 const WRITERS: usize = 4;
 /// The members of the first document. Later ones are numbered on from here.
 const ORIGINALS: u64 = 5;
+const BY_NAME: &str = r#"{"by": "name"}"#;
 /// No item has a field `code`, so that rule fits only an empty list.
 const LISTS: [&str; 6] = [
     r#""auto""#,
     r#""single""#,
     r#""set""#,
     r#"{"by": "id"}"#,
-    r#"{"by": "name"}"#,
+    BY_NAME,
     r#"{"by": "code"}"#,
 ];
 
@@ -81,7 +82,7 @@ struct Session {
     added: BTreeSet<u64>,
     /// By any save that may have been stored.
     removed: BTreeSet<u64>,
-    /// Siblings had these under two names, and a writer has kept one name. That removes the member from the other sibling.
+    /// Under the rule by name, siblings had these under two names, and a writer has kept one. That removes the member from the other sibling.
     renamed: BTreeSet<u64>,
     last_number: u64,
     log: String,
@@ -304,14 +305,14 @@ impl Session {
             let is_dropped = |id: &u64| from.iter().any(|old| count(old, id) > count(&to, id));
             self.removed
                 .extend(members(&from).into_keys().filter(is_dropped));
-            let names = |document| {
-                BTreeSet::from_iter(self::items(document).iter().map(|it| self.name_of(it)))
-            };
-            let kept = &names(&to) | &names(&from[0]);
-            let others = from[1..].iter().flat_map(self::items);
-            let dropped = Vec::from_iter(others.filter(|item| !kept.contains(&self.name_of(item))));
-            self.renamed
-                .extend(dropped.iter().filter_map(|item| item["id"].as_u64()));
+            if self.list == BY_NAME {
+                let names = |document| self::items(document).iter().map(|item| &item["name"]);
+                let kept = Vec::from_iter(names(&to).chain(names(&from[0])));
+                let others = from[1..].iter().flat_map(self::items);
+                let dropped = others.filter(|item| !kept.contains(&&item["name"]));
+                self.renamed
+                    .extend(dropped.filter_map(|item| item["id"].as_u64()));
+            }
         }
         match outcome {
             Ok(reply) => {
