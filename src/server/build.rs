@@ -16,8 +16,6 @@ use std::path::{Path, PathBuf};
 /// A link to the repository's `proto`, so that `cargo package` puts the files into the crate.
 const FOLDER: &str = "proto";
 const CONSOLE: &str = "console";
-/// The stream whose elements are calls of other methods, and pass the guards of those.
-const PIPELINE: &str = "rejoin.v1.Pipeline.Calls";
 
 /// The methods of gRPC's own services, whose files are not ours. A load balancer has no token.
 const STANDARD_METHODS: [(&str, &str); 4] = [
@@ -34,8 +32,9 @@ const STANDARD_METHODS: [(&str, &str); 4] = [
 ];
 
 /// Requests whose scope is more than their fields `bucket` and `plugin`; `request_scope.rs` implements it for them.
-const SCOPES_BY_HAND: [&str; 11] = [
+const SCOPES_BY_HAND: [&str; 12] = [
     "AcceptLossRequest",
+    "ApplyPlanRequest",
     "ApplyRequest",
     "ChangeRequest",
     "CreateBucketRequest",
@@ -212,7 +211,9 @@ fn guard_method(method: &MethodDescriptor, rule: &Rule) -> String {
     let message = format!("proto::{}", method.output().name());
     let (pass, response) = if !method.is_server_streaming() {
         ("pass", message)
-    } else if rule.need.starts_with("InEach(") || method.full_name() == PIPELINE {
+    } else if rule.need.starts_with("InEach(")
+        || method.is_client_streaming() && rule.need == "Known"
+    {
         // The service authorizes each element when it processes it.
         ("pass", format!("S::{stream}"))
     } else if method.is_client_streaming() {

@@ -498,7 +498,7 @@ impl Node {
             properties: Some(properties),
             update_mask: Some(prost_types::FieldMask { paths }),
             allow_unlawful: false,
-            allow_layout_change: false,
+            accept: false,
         });
         let reply = self.connection.buckets().update(asked).await?;
         Ok(reply.into_inner())

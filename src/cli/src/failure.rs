@@ -28,7 +28,7 @@ pub enum FailureKind {
     Refused = 7,
     /// Some lines or keys were left out; all others succeeded.
     Skipped = 8,
-    /// A deploy has stopped at findings, and changed nothing.
+    /// A change of a bucket has stopped at findings, and changed nothing.
     Findings = 9,
     /// The cluster does not match the file of `deploy --check`.
     Differs = 10,
@@ -136,6 +136,7 @@ pub fn kind_of_status(status: &Status, effect: CommandEffect) -> FailureKind {
     }
     match status.code() {
         _ if info.is_none() => FailureKind::Unavailable,
+        _ if info.as_ref().is_some_and(|info| info.reason == "FINDINGS") => FailureKind::Findings,
         Code::NotFound => FailureKind::NotFound,
         Code::Internal | Code::Unknown | Code::DataLoss => FailureKind::Other,
         _ if may_succeed(status) => FailureKind::Unavailable,

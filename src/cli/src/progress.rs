@@ -6,7 +6,7 @@
 
 use crate::output::Format;
 use crate::streams;
-use indicatif::ProgressBar;
+use indicatif::{ProgressBar, ProgressStyle};
 use rejoin_core::escape::one_line;
 use std::time::{Duration, Instant};
 
@@ -60,6 +60,18 @@ impl ProgressLine {
             }
             ProgressTarget::Pipe { .. } | ProgressTarget::Silent => {}
         }
+    }
+
+    /// The same with a bar on a terminal. `total` may be an estimate.
+    pub fn show_share(&mut self, what: &str, done: u64, total: u64) {
+        let total = total.max(done);
+        if let ProgressTarget::Terminal(bar) = &self.target {
+            let style = ProgressStyle::with_template("{bar:30} {elapsed:>3} {wide_msg}");
+            bar.set_style(style.expect("the template is valid"));
+            bar.set_length(total);
+            bar.set_position(done);
+        }
+        self.show(&format!("{what}: {done} of about {total}"));
     }
 
     /// Says how far the work is, and returns when it is time to ask again.

@@ -16,6 +16,7 @@ use crate::tokens::TokenHash;
 use rejoin_core::limits::access::{ACCESS_FILE_BYTES_MAX, AUDIT_NAMES_MAX, CREDENTIAL_BYTES_MAX};
 use rejoin_system::supervisor::Supervisor;
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::SocketAddr;
@@ -194,6 +195,11 @@ impl Access {
             },
         };
         access_list.rights(&caller.name).map(judge).ok_or(unknown)
+    }
+
+    /// The names of the callers that have such rights. None without an access file.
+    pub fn callers_with(&self, wanted: impl Fn(&Rights) -> bool) -> Option<BTreeSet<Arc<str>>> {
+        Some(self.watched.as_ref()?.access_list().callers_with(wanted))
     }
 
     /// Counts and logs a refused request.

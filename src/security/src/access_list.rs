@@ -172,6 +172,12 @@ impl AccessList {
         self.callers.get(name).map(|entry| &entry.rights)
     }
 
+    pub fn callers_with(&self, wanted: impl Fn(&Rights) -> bool) -> BTreeSet<Arc<str>> {
+        let callers = self.callers.iter();
+        let found = callers.filter(|(_, entry)| wanted(&entry.rights));
+        found.map(|(name, _)| Arc::clone(name)).collect()
+    }
+
     /// How many callers are known.
     pub fn callers(&self) -> usize {
         self.callers.len()

@@ -203,6 +203,7 @@ reasons! {
         NotStaged = "NOT_STAGED", [FailedPrecondition], [NotStored], "A member lacks the plugin, or members disagree on its results.", "Fix the node that the message names, or use `--without`.";
         PluginInUse = "PLUGIN_IN_USE", [FailedPrecondition], [NotStored], "A bucket binds the plugin, shadows it, or can roll back to it.", "The message names the bucket and the fix.";
         NoWayBack = "NO_WAY_BACK", [FailedPrecondition], [NotStored], "There is no such earlier binding to roll back to.", "See `rejoin plugin history`.";
+        Findings = "FINDINGS", [FailedPrecondition], [NotStored], "The change would alter what stored keys show, or has [another finding](reference/deploy-file.md#findings).", "Correct the rule, or repeat the request with `accept`.";
         UnreadableStates = "UNREADABLE_STATES", [FailedPrecondition], [NotStored], "The earlier version of the type cannot read the bucket's states.", "Activate a corrected version, or roll back with `--force` and unmerge.";
         NoResolver = "NO_RESOLVER", [FailedPrecondition], [NotStored], "The operation needs a resolver, and the bucket has none.", "Activate one.";
         StillBound = "STILL_BOUND", [FailedPrecondition], [NotStored], "The plugin whose merges are to be undone is still bound.", "`rejoin plugin rollback` first.";
@@ -211,7 +212,7 @@ reasons! {
         NoIncident = "NO_INCIDENT", [FailedPrecondition], [NotStored], "The plugin to release has no incident.", "Nothing.";
         BadShare = "BAD_SHARE", [InvalidArgument], [NotStored], "The percentage of a shadow run is out of range.", "Use 1 to 100.";
         NoReplay = "NO_REPLAY", [FailedPrecondition], [NotStored], "The bucket has no shadow resolver, or the replay is busy or ended early.", "Set one with `rejoin plugin shadow`, or retry.";
-        DryRun = "DRY_RUN", [ResourceExhausted], [NotStored], Later, "Another dry run is in progress on this node.", "Retry, or use another node.";
+        DryRun = "DRY_RUN", [ResourceExhausted], [NotStored], Later, "This node already runs as many dry runs and trials as it may.", "Retry, or use another node.";
         Uploads = "UPLOADS", [ResourceExhausted], [NotStored], Later, "The node has too many uploads in progress.", "Retry, or use another node.";
         Downloads = "DOWNLOADS", [ResourceExhausted], [NotStored], Later, "The node has too many downloads in progress.", "Retry, or use another node.";
         NoStart = "NO_START", [InvalidArgument], [NotStored], "The first message of an upload is not `start`.", "Send `start` first.";

@@ -72,6 +72,12 @@ fn shortened(mut message: String) -> String {
     message
 }
 
+/// The same error, with what it is about before its message.
+pub fn about(subject: &str, status: &Status) -> Status {
+    let message = shortened(format!("{subject}: {}", status.message()));
+    Status::with_error_details(status.code(), message, status.get_error_details())
+}
+
 /// An invalid request; a retry cannot succeed.
 pub fn invalid(reason: Reason, error: impl ToString) -> Status {
     new(

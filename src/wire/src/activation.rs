@@ -105,5 +105,6 @@ fn encode_past(past: &Past) -> proto::PastBinding {
         resolver: past.policy.resolver().map(encode_binding),
         validator: past.validator.as_ref().map(encode_binding),
         merge_on_put: past.merge_on_put,
+        is_rolled_back: past.is_rolled_back,
     }
 }

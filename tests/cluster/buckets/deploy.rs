@@ -12,9 +12,9 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
-const REFUSED: i32 = 7;
-const FINDINGS: i32 = 9;
-const DIFFERS: i32 = 10;
+pub const REFUSED: i32 = 7;
+pub const FINDINGS: i32 = 9;
+pub const DIFFERS: i32 = 10;
 const PATIENT: &str = "resolver-limit.wall = '2s'\nvalidator-limit.wall = '2s'";
 const LARGEST: &str = r#"export const examples = [{ qty: 1 }, { qty: 2 }];
 export const merge = (a, b) => ({ qty: Math.max(a.qty, b.qty) });
@@ -22,20 +22,20 @@ export function validate(next) { if (next.qty > 100) throw new Error("at most 10
 "#;
 
 /// A folder with `buckets.toml` and its rules, and the node to which it is deployed.
-struct Project {
+pub struct Project {
     folder: tempfile::TempDir,
-    url: String,
-    token: Option<String>,
+    pub url: String,
+    pub token: Option<String>,
 }
 
-struct Ran {
+pub struct Ran {
     status: i32,
-    output: String,
-    errors: String,
+    pub output: String,
+    pub errors: String,
 }
 
 impl Project {
-    fn new(url: String) -> Self {
+    pub fn new(url: String) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         Self {
             folder,
@@ -48,7 +48,7 @@ impl Project {
         self.folder.path().join(file)
     }
 
-    fn write(&self, file: &str, content: impl AsRef<[u8]>) {
+    pub fn write(&self, file: &str, content: impl AsRef<[u8]>) {
         std::fs::write(self.path(file), content).expect("a writable folder");
     }
 
@@ -63,7 +63,7 @@ impl Project {
         command
     }
 
-    async fn run(&self, status: i32, line: &str) -> Ran {
+    pub async fn run(&self, status: i32, line: &str) -> Ran {
         let output = self.command(line).output().await.expect("it runs");
         let ran = Ran {
             status: output.status.code().expect("it exits"),
@@ -74,7 +74,7 @@ impl Project {
         ran
     }
 
-    async fn deploy(&self, status: i32, file: &str, options: &str) -> Ran {
+    pub async fn deploy(&self, status: i32, file: &str, options: &str) -> Ran {
         self.write("buckets.toml", file);
         self.run(status, &format!("deploy buckets.toml {options}"))
             .await
@@ -158,7 +158,8 @@ async fn a_changed_rule_stops_at_its_findings_and_a_revert_returns_to_its_versio
         lines[1..],
         [
             "    1 of 1 sampled keys would be refused: 17: at most 10 (orders.js:3)",
-            r#"    1 of 1 retained merges would differ: 17: {"qty":50} -> {"qty":1}"#
+            r#"    1 of 1 retained merges would differ: 17: {"qty":50} -> {"qty":1}"#,
+            "    tried 1 key, the whole bucket"
         ]
     );
     assert_eq!(versions(&node).await.len(), 1);
@@ -229,7 +230,6 @@ const EVERY_OPTION: [&[(&str, &str, &str)]; 4] = [
         ("resolver", "'json-merge'", "json-merge"),
         ("edits", "false", "false"),
         ("allow-unlawful", "true", ""),
-        ("allow-layout-change", "true", ""),
         ("resolver-params", "'merge.json'", "merge.json"),
         ("resolver-fuel", "60_000_000", "60000000"),
         ("resolver-limit", "{ wall = '2s' }", "wall=2s"),
@@ -396,12 +396,12 @@ async fn a_mistake_or_a_risk_in_one_bucket_changes_none() {
             "`type` is fixed",
         ),
         (REFUSED, "ancestors = 2", "edits = true", "`edits` is fixed"),
-        (REFUSED, "'max'", "'json-schema'", "cannot be a resolver"),
+        (REFUSED, "'max'", "'json-schema'", "exports no resolver"),
         (
             REFUSED,
             "'cart-validator'",
             "'json-schema'\nvalidator-params = { type = 7 }",
-            "does not accept its params",
+            "were not accepted",
         ),
         (REFUSED, "'max'", "'broken.js'", "broken.js cannot be used"),
         (REFUSED, "'max'", "'latest.js'", "--edits"),
@@ -426,7 +426,7 @@ async fn a_mistake_or_a_risk_in_one_bucket_changes_none() {
         ),
         (FINDINGS, "[a]", "[a]\nvalue-bytes-max = 99", "size limit"),
         (REFUSED, "'max'", "'first.js'", "`allow-unlawful = true`"),
-        (REFUSED, "'max'", "'json-merge'", "Add `edits = false`"),
+        (REFUSED, "'max'", "'json-merge'", "`edits = false`"),
         (
             FINDINGS,
             "'max'",
@@ -496,7 +496,7 @@ async fn a_new_rule_is_tried_on_the_open_conflicts_of_documents() {
     project.write("cart.js", rule.replace("qty: max", "qty: min"));
     let stopped = project.deploy(FINDINGS, file, "").await.output;
     let finding = format!(
-        "1 of 1 open conflicts would be resolved differently: k: {shown} -> {}",
+        "1 of 1 sampled keys would show another value: k: {shown} -> {}",
         shown.replace('5', "1")
     );
     assert!(stopped.contains(&finding), "{finding}\n{stopped}");
@@ -529,7 +529,7 @@ export function validate(next, { action, caller }) {
     let file = file.replace("[a]", "[a]\nrules = 'max'");
     let found = project.deploy(FINDINGS, &file, "").await.output;
     for finding in [
-        "1 of 1 open conflicts would be resolved differently: k: ",
+        "1 of 1 sampled keys have siblings that would be merged: k: ",
         "1 of 2 sampled keys would be refused: large: at most 10",
     ] {
         assert!(found.contains(finding), "{found}");
@@ -588,13 +588,23 @@ async fn any_role_suffices_for_an_unchanged_file_and_that_of_an_author_for_a_new
         assert_eq!(is_unchanged, kind != Kind::Admin, "{kind:?}");
     }
     project.write("orders.js", smallest());
-    let untried = project.deploy(REFUSED, file, "").await.errors;
-    assert!(untried.contains("--keys 0"), "{untried}");
-    project.deploy(0, file, "--keys 0").await;
+    let admin = secured.node(Kind::Admin).await;
+    put(&admin, "mine", "secret", r#"{"qty":50}"#).await;
+    project.token = Some(secured.token(Kind::Reader));
+    project.deploy(DIFFERS, file, "--check").await;
+    project.deploy(REFUSED, file, "--dry-run").await;
+    project.token = Some(secured.token(Kind::Author));
+    let found = project.deploy(FINDINGS, file, "").await.output;
+    assert!(
+        found.contains("1 of 1 sampled keys would be refused\n"),
+        "{found}"
+    );
+    project.deploy(0, file, "--accept").await;
     project.deploy(0, file, "--check").await;
-    project
-        .deploy(REFUSED, &format!("{file}retain = '2d'"), "")
-        .await;
+    let file = format!("{file}retain = '2d'");
+    let warned = project.deploy(0, &file, "--dry-run").await.errors;
+    assert!(warned.contains("only an administrator"), "{warned}");
+    project.deploy(REFUSED, &file, "").await;
     secured.end().await;
 }
 

@@ -13,8 +13,9 @@ use rejoin_wire::proto::DESCRIPTORS;
 use tonic::Code;
 
 /// Requests that name a bucket and need none.
-const NEED_NONE: [&str; 3] = [
-    // It makes the bucket.
+const NEED_NONE: [&str; 4] = [
+    // They make the bucket.
+    "/rejoin.v1.Buckets/ApplyPlan",
     "/rejoin.v1.Buckets/Create",
     // It shows what the disk of this node has under a key.
     "/rejoin.v1.Cluster/LocalRecord",

@@ -35,10 +35,13 @@ async fn arrays_that_do_not_merge_as_their_writers_expect_give_a_warning() {
 
     let said = warnings(
         &harness,
-        &format!("bucket set lists --resolver board {PATIENT}"),
+        &format!("bucket set lists --resolver board --accept {PATIENT}"),
     )
     .await;
-    assert!(said.contains("/todo now merge by member"), "{said}");
+    assert!(
+        said.contains(r#""todo":[1,3]} -> {"doing":[],"done":[],"todo":[1,3,2]}"#),
+        "{said}"
+    );
     let stale = board.try_save(&first, with(&[], &[], &[])).await;
     stale.is_problem(409, "WRITE_CONFLICT");
 

@@ -39,7 +39,7 @@ async fn rule_that_could_undo_removals_is_bound_only_after_a_choice() {
         let table = format!("[whole]\nn = 1\nresolver = 'shopping-cart'\n{more}");
         format!("deploy --check {}", file(&harness, "buckets.toml", &table))
     };
-    assert_fails(&harness, &deploy(""), "Add `edits = false`").await;
+    assert_fails(&harness, &deploy(""), "`edits = false` in a file").await;
     harness.edit(&deploy("edits = false")).await;
     harness.end().await;
 }

@@ -1,6 +1,6 @@
 //! Saves of a list whose rule has changed since the list was last edited.
 
-use super::lists::{List, assert_fails, file, printed, push};
+use super::lists::{List, assert_fails, push};
 use crate::harness::Harness;
 use serde_json::{Value, json};
 
@@ -30,10 +30,8 @@ async fn list_is_converted_by_a_writer_who_has_seen_it_and_refused_to_one_who_ha
     let early = key.create(list("a", &[1, 2])).await;
     key.save(&early, list("a", &[1, 2, 3])).await;
     let activate = "plugin activate lists by-id";
-    assert_fails(&harness, activate, "--allow-layout-change").await;
-    harness
-        .edit(&format!("{activate} --allow-layout-change"))
-        .await;
+    assert_fails(&harness, activate, "splits `/items` in another way").await;
+    harness.edit(&format!("{activate} --accept")).await;
 
     let has_missed_an_item = key.try_save(&early, list("a", &[1, 2, 5])).await;
     has_missed_an_item.is_problem(409, "WRITE_CONFLICT");
@@ -44,21 +42,5 @@ async fn list_is_converted_by_a_writer_who_has_seen_it_and_refused_to_one_who_ha
     let has_missed_the_conversion = key.try_save(&read, list("a", &[1, 3])).await;
     has_missed_the_conversion.is_problem(409, "WRITE_CONFLICT");
     assert_eq!(key.get().await.value, merged.value);
-    harness.end().await;
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
-async fn dry_run_of_a_deploy_refuses_the_layout_that_the_deploy_would() {
-    let harness = Harness::of(1).await;
-    let deploy = |id: &str, more: &str| {
-        file(&harness, "list.js", &rule(id));
-        let buckets = format!("[lists]\nn = 1\nedits = true\nresolver = 'list.js'\n{more}");
-        format!("deploy {}", file(&harness, "buckets.toml", &buckets))
-    };
-    printed(&harness, &deploy("name", "")).await;
-    let dry_run = format!("{} --dry-run", deploy("id", ""));
-    assert_fails(&harness, &dry_run, "allow-layout-change").await;
-    printed(&harness, &deploy("id", "allow-layout-change = true")).await;
     harness.end().await;
 }

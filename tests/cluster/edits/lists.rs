@@ -9,7 +9,7 @@ export function validate(next) {
   if (Object.keys(next ?? {}).length > 3) throw new Error("at most three items");
 }"#;
 
-/// The key `k` of a bucket, at one node.
+/// One key of a bucket, at one node.
 pub struct List {
     pub http: Http,
     path: String,
@@ -23,9 +23,13 @@ pub struct Read {
 
 impl List {
     pub fn new(harness: &Harness, node: usize, bucket: &str) -> Self {
+        Self::at(harness.cluster.url(node), bucket, "k")
+    }
+
+    pub fn at(url: String, bucket: &str, key: &str) -> Self {
         Self {
-            http: Http::at(harness.cluster.url(node)),
-            path: format!("/v1/buckets/{bucket}/keys/k"),
+            http: Http::at(url),
+            path: format!("/v1/buckets/{bucket}/keys/{key}"),
         }
     }
 

@@ -35,7 +35,7 @@ async fn new_rule_applies_at_once_and_a_rollback_undoes_it() {
     let replayed = printed(&harness, "plugin shadow-report lists --replay").await;
     assert_eq!(replayed[0]["same"], 1, "{replayed:?}");
     for (line, milk) in [
-        ("plugin activate lists take-latest", 3),
+        ("plugin activate lists take-latest --accept", 3),
         ("plugin rollback lists", 2),
     ] {
         let warned = warnings(&harness, line).await;

@@ -529,9 +529,16 @@ async fn every_method_with_one_request_is_served_as_json_and_described() {
             .send(&format!("POST {path}"), &[], r#"{"no_such_field": 1}"#)
             .await;
         let is_described = document["paths"][&path].is_object();
-        let takes_a_stream = ["Batch", "/Push", "/Upload", "/Restore", "Pipeline/"]
-            .iter()
-            .any(|part| name.contains(part));
+        let takes_a_stream = [
+            "Batch",
+            "/Push",
+            "/Upload",
+            "/Restore",
+            "/Plan",
+            "Pipeline/",
+        ]
+        .iter()
+        .any(|part| name.contains(part));
         assert_eq!(is_described, !takes_a_stream, "{name}");
         match is_described {
             true => reply.is_problem(400, "BAD_JSON"),

@@ -75,12 +75,15 @@ async fn faulty_resolver_is_bound_only_with_an_override_and_its_correction_merge
         .await;
     assert_warns(&harness, "plugin activate c first-wins", &finding).await;
     assert_eq!(warnings(&harness, "bucket set b --ttl 1h").await, "");
-    for line in [
-        "plugin activate b union-of-lines",
-        "bucket set b --resolver union-of-lines",
+    for (line, warned) in [
+        ("plugin activate b union-of-lines", ""),
+        (
+            "bucket set b --resolver union-of-lines --accept",
+            "warning: a rollback has left union-of-lines@1.0.0 with these params, and this would bring it back\n",
+        ),
     ] {
         assert!(!merges_on_put(&harness, "b").await);
-        assert_eq!(warnings(&harness, line).await, "");
+        assert_eq!(warnings(&harness, line).await, warned);
         assert!(merges_on_put(&harness, "b").await, "{line}");
         let refused = harness.run(0, "plugin activate b first-wins").await;
         assert!(refused.unwrap_err().contains("was not bound"));

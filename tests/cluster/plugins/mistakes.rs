@@ -231,7 +231,7 @@ async fn failing_calls(workdir: &mut Workdir, harness: &Harness) {
         }
         // On a busy machine the clock must not come before the mistake.
         let (verb, time) = match more.contains(&"--resolver-limit") {
-            true => ("set", &[][..]),
+            true => ("set", &["--accept"][..]),
             false => ("create", &["--resolver-limit", "wall=2s"][..]),
         };
         let create = ["bucket", verb, plugin, "--resolver", plugin];

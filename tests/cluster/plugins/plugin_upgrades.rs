@@ -91,7 +91,7 @@ async fn newer_shipped_version_is_reported_and_one_command_activates_it() {
         .run(0, "plugin rollback halted")
         .await
         .expect_err("a newer state");
-    assert!(refusal.contains("key k"), "{refusal}");
+    assert!(refusal.contains("could not be read: k:"), "{refusal}");
     harness
         .edit("bucket set carts --validator cart-validator")
         .await;
@@ -155,7 +155,9 @@ async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
     apply(&node, "words", "short", "a").await.expect("it fits");
     harness.edit("plugin rollback words").await;
 
-    harness.edit("plugin activate words greatest@2.0.0").await;
+    harness
+        .edit("plugin activate words greatest@2.0.0 --accept")
+        .await;
     let long = "z".repeat(150);
     apply(&node, "words", "long", &long).await.expect("it fits");
     let get = || node.try_get(getting("words", "long"));
@@ -166,10 +168,7 @@ async fn rollback_to_a_version_that_cannot_read_a_stored_state_needs_force() {
         "bucket set words --resolver greatest@1.0.0",
     ] {
         let refused = harness.run(0, line).await.expect_err(line);
-        assert!(
-            refused.contains("cannot read") && refused.contains("key long"),
-            "{refused}"
-        );
+        assert!(refused.contains("could not be read: long:"), "{refused}");
     }
     assert_eq!(texts(&get().await.expect("the view")), [&*long]);
 

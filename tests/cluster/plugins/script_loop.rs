@@ -176,21 +176,10 @@ async fn released_script_gets_the_new_engine_on_request_and_shows_what_changes()
         .run(0, "plugin upgrade notes --scripts --dry-run")
         .await
         .unwrap();
-    let differences = preview[0]["stored"]["differences"].as_array().unwrap();
-    let change = |call: &str| {
-        let found = differences
-            .iter()
-            .find(|found| found["call"].as_str().unwrap().starts_with(call))
-            .expect(call);
-        ["key", "old", "new"].map(|field| found[field].as_str().unwrap())
-    };
-    assert_eq!(change("merge"), ["k", EARLIER, LATER]);
-    assert_eq!(change("delete"), ["k", "refused (rule)", "accepted"]);
-    assert!(
-        preview[0]["changes"]
-            .to_string()
-            .contains("instead of all that is stored")
-    );
+    let finding = format!("1 of 1 retained merges would differ: k: {EARLIER} -> {LATER}");
+    assert_eq!(preview[0]["findings"][0], finding);
+    let warnings = preview[0]["warnings"].to_string();
+    assert!(warnings.contains("does not see deletes"), "{warnings}");
     let pushed = push(&harness, "newest.js", &source).await;
     assert_eq!(pushed["version"], "1.0.0");
     assert!(pushed["remarks"].to_string().contains("plugin upgrade"));
@@ -199,8 +188,10 @@ async fn released_script_gets_the_new_engine_on_request_and_shows_what_changes()
         .run(0, "plugin upgrade notes --scripts")
         .await
         .unwrap();
-    assert_eq!(upgraded[0], preview[0]);
-    assert_eq!(upgraded[1]["to"], "2.0.0");
+    for field in ["digest", "findings"] {
+        assert_eq!(upgraded[0][field], preview[0][field]);
+    }
+    assert_eq!(upgraded[0]["to"], "2.0.0");
     assert_eq!(
         harness.run(0, "plugin upgrade notes --scripts").await,
         Ok(Vec::new())

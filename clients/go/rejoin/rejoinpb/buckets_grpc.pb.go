@@ -23,6 +23,8 @@ const _ = grpc.SupportPackageIsVersion8
 const (
 	Buckets_Create_FullMethodName        = "/rejoin.v1.Buckets/Create"
 	Buckets_Update_FullMethodName        = "/rejoin.v1.Buckets/Update"
+	Buckets_Plan_FullMethodName          = "/rejoin.v1.Buckets/Plan"
+	Buckets_ApplyPlan_FullMethodName     = "/rejoin.v1.Buckets/ApplyPlan"
 	Buckets_Describe_FullMethodName      = "/rejoin.v1.Buckets/Describe"
 	Buckets_List_FullMethodName          = "/rejoin.v1.Buckets/List"
 	Buckets_Remove_FullMethodName        = "/rejoin.v1.Buckets/Remove"
@@ -39,6 +41,14 @@ type BucketsClient interface {
 	// Sets the properties that the request names, and leaves all others as they are. ABORTED (`OVERTAKEN`) if another edit
 	// of the bucket came between.
 	Update(ctx context.Context, in *UpdateBucketRequest, opts ...grpc.CallOption) (*UpdateBucketResponse, error)
+	// Works out what a bucket would become, and tries that on its stored keys. Changes nothing. The first message has `start`, and
+	// the others have the files that it names. Progress comes every half second, and the last message has the plan.
+	//
+	// Needs any role in the bucket, and the role `plugin` if a plugin has to run.
+	Plan(ctx context.Context, opts ...grpc.CallOption) (Buckets_PlanClient, error)
+	// Carries out a plan, whatever its findings. Push its new files first. ABORTED (`OVERTAKEN`) if the bucket has changed since, or
+	// would become something else. A plan that does more than bind plugins needs an administrator.
+	ApplyPlan(ctx context.Context, in *ApplyPlanRequest, opts ...grpc.CallOption) (*ApplyPlanResponse, error)
 	Describe(ctx context.Context, in *DescribeBucketRequest, opts ...grpc.CallOption) (*DescribeBucketResponse, error)
 	List(ctx context.Context, in *ListBucketsRequest, opts ...grpc.CallOption) (*ListBucketsResponse, error)
 	// Removes a bucket with everything in it, permanently. Its keys are deleted from the disks in the background; the name can be
@@ -72,6 +82,48 @@ func (c *bucketsClient) Update(ctx context.Context, in *UpdateBucketRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UpdateBucketResponse)
 	err := c.cc.Invoke(ctx, Buckets_Update_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *bucketsClient) Plan(ctx context.Context, opts ...grpc.CallOption) (Buckets_PlanClient, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Buckets_ServiceDesc.Streams[0], Buckets_Plan_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &bucketsPlanClient{ClientStream: stream}
+	return x, nil
+}
+
+type Buckets_PlanClient interface {
+	Send(*BucketPlanRequest) error
+	Recv() (*BucketPlanProgress, error)
+	grpc.ClientStream
+}
+
+type bucketsPlanClient struct {
+	grpc.ClientStream
+}
+
+func (x *bucketsPlanClient) Send(m *BucketPlanRequest) error {
+	return x.ClientStream.SendMsg(m)
+}
+
+func (x *bucketsPlanClient) Recv() (*BucketPlanProgress, error) {
+	m := new(BucketPlanProgress)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+func (c *bucketsClient) ApplyPlan(ctx context.Context, in *ApplyPlanRequest, opts ...grpc.CallOption) (*ApplyPlanResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyPlanResponse)
+	err := c.cc.Invoke(ctx, Buckets_ApplyPlan_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +189,14 @@ type BucketsServer interface {
 	// Sets the properties that the request names, and leaves all others as they are. ABORTED (`OVERTAKEN`) if another edit
 	// of the bucket came between.
 	Update(context.Context, *UpdateBucketRequest) (*UpdateBucketResponse, error)
+	// Works out what a bucket would become, and tries that on its stored keys. Changes nothing. The first message has `start`, and
+	// the others have the files that it names. Progress comes every half second, and the last message has the plan.
+	//
+	// Needs any role in the bucket, and the role `plugin` if a plugin has to run.
+	Plan(Buckets_PlanServer) error
+	// Carries out a plan, whatever its findings. Push its new files first. ABORTED (`OVERTAKEN`) if the bucket has changed since, or
+	// would become something else. A plan that does more than bind plugins needs an administrator.
+	ApplyPlan(context.Context, *ApplyPlanRequest) (*ApplyPlanResponse, error)
 	Describe(context.Context, *DescribeBucketRequest) (*DescribeBucketResponse, error)
 	List(context.Context, *ListBucketsRequest) (*ListBucketsResponse, error)
 	// Removes a bucket with everything in it, permanently. Its keys are deleted from the disks in the background; the name can be
@@ -158,6 +218,12 @@ func (UnimplementedBucketsServer) Create(context.Context, *CreateBucketRequest) 
 }
 func (UnimplementedBucketsServer) Update(context.Context, *UpdateBucketRequest) (*UpdateBucketResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Update not implemented")
+}
+func (UnimplementedBucketsServer) Plan(Buckets_PlanServer) error {
+	return status.Errorf(codes.Unimplemented, "method Plan not implemented")
+}
+func (UnimplementedBucketsServer) ApplyPlan(context.Context, *ApplyPlanRequest) (*ApplyPlanResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ApplyPlan not implemented")
 }
 func (UnimplementedBucketsServer) Describe(context.Context, *DescribeBucketRequest) (*DescribeBucketResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Describe not implemented")
@@ -219,6 +285,50 @@ func _Buckets_Update_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(BucketsServer).Update(ctx, req.(*UpdateBucketRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Buckets_Plan_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(BucketsServer).Plan(&bucketsPlanServer{ServerStream: stream})
+}
+
+type Buckets_PlanServer interface {
+	Send(*BucketPlanProgress) error
+	Recv() (*BucketPlanRequest, error)
+	grpc.ServerStream
+}
+
+type bucketsPlanServer struct {
+	grpc.ServerStream
+}
+
+func (x *bucketsPlanServer) Send(m *BucketPlanProgress) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func (x *bucketsPlanServer) Recv() (*BucketPlanRequest, error) {
+	m := new(BucketPlanRequest)
+	if err := x.ServerStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+func _Buckets_ApplyPlan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyPlanRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BucketsServer).ApplyPlan(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Buckets_ApplyPlan_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BucketsServer).ApplyPlan(ctx, req.(*ApplyPlanRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -329,6 +439,10 @@ var Buckets_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Buckets_Update_Handler,
 		},
 		{
+			MethodName: "ApplyPlan",
+			Handler:    _Buckets_ApplyPlan_Handler,
+		},
+		{
 			MethodName: "Describe",
 			Handler:    _Buckets_Describe_Handler,
 		},
@@ -349,6 +463,13 @@ var Buckets_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Buckets_DryRun_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Plan",
+			Handler:       _Buckets_Plan_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "rejoin/v1/buckets.proto",
 }

@@ -71,6 +71,9 @@ pub struct SetBucket {
     /// Reset a property to its default, by the name of its option; may be given several times.
     #[arg(long, value_name = "OPTION", value_parser = property_path(), hide_possible_values = true)]
     pub reset: Vec<String>,
+    /// Go on although stored keys would show something else, or would not fit the rule.
+    #[arg(long)]
+    pub accept: bool,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -123,9 +126,6 @@ pub struct BucketProperties {
     /// Bind the resolver even if it breaks a law that it claims. Gets may then show wrong merges.
     #[arg(long)]
     pub allow_unlawful: bool,
-    /// Bind the resolver even if it splits a declared field of the bucket's documents in another way.
-    #[arg(long)]
-    pub allow_layout_change: bool,
     /// Keep the sibling with the latest write time, and drop the rest.
     #[arg(long)]
     pub last_write_wins: bool,

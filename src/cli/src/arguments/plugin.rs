@@ -1,5 +1,6 @@
 //! Arguments of the `rejoin plugin` commands for versions: activation, rollback and shadow resolvers.
 
+use super::deploy::KeyLimit;
 use super::help::CommandHelp as _;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
@@ -85,9 +86,12 @@ pub struct UpgradeArgs {
     /// Also pack each script that has an older engine again, as a new version, and activate it.
     #[arg(long)]
     pub scripts: bool,
-    /// Keys of each bucket on which a script's two engines are compared.
-    #[arg(long, value_name = "COUNT", default_value_t = 1000)]
-    pub keys: u64,
+    /// Keys of each bucket on which the new version is tried, or `all`.
+    #[arg(long, value_name = "COUNT", default_value_t)]
+    pub keys: KeyLimit,
+    /// Go on although stored keys would show something else, or would not fit the rule.
+    #[arg(long)]
+    pub accept: bool,
     /// Upgrade paused buckets too, which resumes their resolvers.
     #[arg(long)]
     pub include_paused: bool,
@@ -123,9 +127,9 @@ pub struct Activate {
     /// Bind the resolver even if it breaks a law that it claims. Gets may then show wrong merges.
     #[arg(long)]
     pub allow_unlawful: bool,
-    /// Bind the resolver even if it splits a declared field of the bucket's documents in another way.
+    /// Go on although stored keys would show something else, or would not fit the rule.
     #[arg(long)]
-    pub allow_layout_change: bool,
+    pub accept: bool,
     /// A member that need not have the plugin yet; it returns siblings until it does. May be given several times.
     #[arg(long, value_name = "NODE")]
     pub without: Vec<String>,

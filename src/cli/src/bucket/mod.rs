@@ -140,7 +140,6 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
         anyhow::bail!("--reset names {path}, which another option sets; remove one of them");
     }
     let allow_unlawful = set.properties.allow_unlawful;
-    let allow_layout_change = set.properties.allow_layout_change;
     let properties = proto::Properties {
         edits: set.edits,
         ..properties(set.properties, connection).await?
@@ -150,7 +149,7 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
         properties: Some(properties),
         update_mask: Some(prost_types::FieldMask { paths }),
         allow_unlawful,
-        allow_layout_change,
+        accept: set.accept,
     };
     let attempt = || async {
         let request = connection.binding_request(request.clone());
@@ -215,7 +214,6 @@ impl SetBucket {
             resolver_params,
             resolver_fuel,
             allow_unlawful: _,
-            allow_layout_change: _,
             last_write_wins,
             validator,
             validator_params,

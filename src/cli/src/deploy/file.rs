@@ -13,13 +13,17 @@ use rejoin_core::escape::one_line;
 use rejoin_core::names::BucketName;
 use rejoin_server::plugins::params::compact;
 use rejoin_system::text;
+use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml::{Spanned, Value};
 
 /// The property that binds a plugin in each role that it has.
 pub const RULES: &str = "rules";
-/// By role: the resolver, then the validator.
+/// Everything that is kept by role has this order.
+pub const ROLES: [&str; 2] = ["resolver", "validator"];
+pub const RESOLVER: usize = 0;
+pub const VALIDATOR: usize = 1;
 pub const PARAMS: [&str; 2] = ["resolver-params", "validator-params"];
 
 /// The buckets of a file, in its order.
@@ -85,6 +89,16 @@ impl BucketFile {
     }
 }
 
+impl BucketEntry {
+    /// How the file names the plugin that gets this role.
+    pub fn label(&self, role: usize) -> Option<&String> {
+        let given = &self.create.properties;
+        let resolver = self.create.data_type.as_ref().or(given.resolver.as_ref());
+        let own = [resolver, given.validator.as_ref()][role];
+        own.or(self.rules.as_ref()).or(resolver)
+    }
+}
+
 impl GivenParams {
     /// The bytes to bind. They are the `bound` ones if only the layout of their JSON differs.
     pub fn bytes(&self, bound: Option<&Bytes>) -> anyhow::Result<Bytes> {
@@ -113,6 +127,17 @@ impl GivenParams {
             }
             _ => None,
         }
+    }
+}
+
+pub fn binding(properties: &proto::Properties, role: usize) -> Option<&proto::Binding> {
+    [&properties.resolver, &properties.validator][role].as_ref()
+}
+
+pub fn binding_mut(properties: &mut proto::Properties, role: usize) -> &mut Option<proto::Binding> {
+    match role {
+        RESOLVER => &mut properties.resolver,
+        _ => &mut properties.validator,
     }
 }
 

@@ -2,45 +2,35 @@
 //!
 //! It keeps no record of its own. Each run compares the file with the cluster, so one that was killed is finished by the next.
 //!
-//! Invariant: nothing changes before every bucket is planned and every new rule is tested, and no bucket is ever removed.
+//! Invariant: nothing changes before a node has planned every bucket and the members have tested every new rule, and no bucket is ever removed.
 
 mod file;
-mod plan;
 mod print;
 mod report;
-mod risks;
 mod rules;
-mod step;
-mod trial;
 
 use crate::arguments::Server;
-use crate::arguments::deploy::{Deploy, KEYS_DEFAULT};
+use crate::arguments::deploy::{Deploy, KeyLimit};
 use crate::bucket::warn_too_few_nodes;
 use crate::connection::Connection;
-use crate::failure::FailureKind;
-use crate::output::Format;
+use crate::failure::{FailureKind, status_message};
+use crate::output::{Format, each, warn_all};
+use crate::plugin::plans::PlannedChange;
+use crate::plugin_names::PluginNames;
 use crate::progress::ProgressLine;
 use crate::readable::count;
 use anyhow::Context as _;
 use file::{BucketEntry, BucketFile};
-use plan::{BucketPlan, ClusterMeans};
-use rejoin_wire::proto::v1 as proto;
-use report::{BucketChanges, DeployAction, DeployReport};
+use report::{BucketChanges, DeployReport};
 use rules::RuleBook;
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use step::DeployStep;
-use tonic::Code;
-
-/// A second request is needed where the node has decided a default otherwise, or another deploy came between.
-const STEPS_MAX: usize = 4;
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
 /// One run on one file.
 struct Deployment<'a> {
     file: &'a BucketFile,
     arguments: &'a Deploy,
-    book: RuleBook<'a>,
-    means: ClusterMeans,
     connection: &'a Connection,
     format: Format,
 }
@@ -49,18 +39,35 @@ pub async fn run(arguments: Deploy, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
     let Some(path) = &arguments.file else {
         let connection = Connection::open(server).await?;
-        let book = RuleBook::open(Path::new(""), &connection).await?;
+        let book = RuleBook::open(&connection).await?;
         outln!("{}", print::file_of(&book).trim_end());
         return Ok(());
     };
     let file = BucketFile::read(path)?;
     let connection = Connection::open(server).await?;
-    let mut deployment = Deployment::open(&file, &arguments, &connection, format).await?;
-    let mut report = deployment.plan().await?;
+    let deployment = Deployment {
+        file: &file,
+        arguments: &arguments,
+        connection: &connection,
+        format,
+    };
+    let (plans, mut report) = deployment.plan().await?;
+    if file.entries.is_empty() && !report.unlisted.is_empty() {
+        let kind = if arguments.check {
+            FailureKind::Differs
+        } else {
+            FailureKind::Refused
+        };
+        return Err(kind.error(format!(
+            "{} describes no bucket, but the cluster has {}; `rejoin deploy --print` prints the file for them",
+            path.display(),
+            count(report.unlisted.len() as u64, "bucket")
+        )));
+    }
     if format == Format::Text {
         format.print(&report);
     }
-    let outcome = deployment.conclude(&mut report).await;
+    let outcome = deployment.conclude(&plans, &mut report).await;
     if format == Format::Json {
         format.print(&report);
     }
@@ -74,15 +81,20 @@ pub async fn for_development(path: &Path, connection: &Connection) -> anyhow::Re
         dry_run: false,
         check: false,
         accept: true,
-        keys: KEYS_DEFAULT,
+        keys: KeyLimit::default(),
         without: Vec::new(),
         print: false,
     };
     let file = BucketFile::read(path)?;
-    let mut deployment = Deployment::open(&file, &arguments, connection, Format::Text).await?;
-    let mut report = deployment.plan().await?;
+    let deployment = Deployment {
+        file: &file,
+        arguments: &arguments,
+        connection,
+        format: Format::Text,
+    };
+    let (plans, mut report) = deployment.plan().await?;
     errln!("{}", Format::Text.render(&report));
-    deployment.conclude(&mut report).await
+    deployment.conclude(&plans, &mut report).await
 }
 
 /// The files that a deploy reads, as far as they can be told.
@@ -91,77 +103,80 @@ pub fn inputs(path: &Path) -> Vec<PathBuf> {
     [vec![path.to_owned()], named.unwrap_or_default()].concat()
 }
 
-impl<'a> Deployment<'a> {
-    async fn open(
-        file: &'a BucketFile,
-        arguments: &'a Deploy,
-        connection: &'a Connection,
-        format: Format,
-    ) -> anyhow::Result<Self> {
-        let mut cluster = connection.cluster();
-        let ring = cluster
-            .ring(connection.request(proto::RingRequest {}))
-            .await?;
-        let status = cluster
-            .status(connection.request(proto::StatusRequest {}))
-            .await?;
-        let members = &ring.get_ref().members;
-        Ok(Self {
-            file,
-            arguments,
-            book: RuleBook::open(&file.folder, connection).await?,
-            means: ClusterMeans {
-                nodes: members.len(),
-                zones: BTreeSet::from_iter(members.iter().map(|member| &member.zone)).len(),
-                is_durable: status.get_ref().durable_available,
-            },
-            connection,
-            format,
-        })
-    }
-
-    async fn plan(&mut self) -> anyhow::Result<DeployReport> {
+impl Deployment<'_> {
+    async fn plan(&self) -> anyhow::Result<(Vec<PlannedChange>, DeployReport)> {
+        let mut book = RuleBook::open(self.connection).await?;
+        let names = PluginNames::new(&book.plugins);
+        let mut plans = Vec::new();
         let mut buckets = Vec::new();
         for entry in &self.file.entries {
             let name = &entry.create.bucket;
-            let keys = self.arguments.keys;
-            let connection = self.connection;
-            let mut progress = ProgressLine::new(self.format);
-            let testing = async {
-                let plan = self.plan_of(entry).await?;
+            let planned = self
+                .plan_of(entry, &mut book)
+                .await
+                .with_context(|| name.clone())?;
+            let plan = &planned.plan;
+            if !planned.changes_nothing() {
+                warn_all(&each(&plan.warnings, |warning| {
+                    format!("{name}: {warning}")
+                }));
                 // A single development node lowers the quorums by itself.
-                if !plan.is_done() && self.means.nodes > 1 {
-                    warn_too_few_nodes(name, &plan.wanted, self.means.nodes as u32);
+                if let Some(after) = plan.after.as_ref().and_then(|it| it.properties.as_ref())
+                    && plan.nodes_total > 1
+                {
+                    warn_too_few_nodes(name, after, plan.nodes_total);
                 }
-                let mut findings = trial::run(&plan, &self.book, keys, connection).await?;
-                findings.extend(risks::of(&plan, self.means));
-                anyhow::Ok(BucketChanges::new(&plan, findings, &self.book.names()))
-            };
-            let tested = progress.counting(&format!("testing {name}"), testing).await;
-            buckets.push(tested.with_context(|| name.clone())?);
+            }
+            buckets.push(BucketChanges::new(entry, &planned, &names));
+            plans.push(planned);
         }
-        let is_listed =
-            |name: &String| self.file.entries.iter().any(|it| it.create.bucket == *name);
-        let names = self.book.buckets.iter().map(|bucket| bucket.bucket.clone());
-        let unlisted = names.filter(|name| !is_listed(name)).collect();
-        Ok(DeployReport { buckets, unlisted })
+        let names = book.buckets.into_iter().map(|bucket| bucket.bucket);
+        let unlisted = names
+            .filter(|name| plans.iter().all(|it| it.bucket != *name))
+            .collect();
+        Ok((plans, DeployReport { buckets, unlisted }))
     }
 
-    /// Against the bucket as it is now. Unlike a list, a description tells a missing bucket from one that the caller may not see.
-    async fn plan_of(&mut self, entry: &BucketEntry) -> anyhow::Result<BucketPlan> {
-        let bucket = entry.create.bucket.clone();
-        let request = self
-            .connection
-            .request(proto::DescribeBucketRequest { bucket });
-        let found = match self.connection.buckets().describe(request).await {
-            Err(status) if status.code() == Code::NotFound => None,
-            reply => reply?.into_inner().bucket,
-        };
-        BucketPlan::new(entry, found, &mut self.book, self.means).await
+    async fn plan_of(
+        &self,
+        entry: &BucketEntry,
+        book: &mut RuleBook,
+    ) -> anyhow::Result<PlannedChange> {
+        let (mut wanted, files) = book.wanted(entry, &self.file.folder)?;
+        wanted.without.clone_from(&self.arguments.without);
+        let keys = self.arguments.keys;
+        let planned = PlannedChange::request(
+            &entry.create.bucket,
+            wanted,
+            files,
+            keys,
+            self.connection,
+            self.format,
+        );
+        planned.await.map_err(|error| {
+            let Some(status) = error.downcast_ref::<Status>() else {
+                return error;
+            };
+            let info = status.get_details_error_info();
+            // A node asks for that role only if the rules differ.
+            let lacks_role =
+                info.is_some_and(|it| it.metadata.get("role").is_some_and(|it| it == "plugin"));
+            match status.code() {
+                Code::NotFound => FailureKind::Refused.error(status_message(status)),
+                _ if lacks_role && self.arguments.check => {
+                    FailureKind::Differs.error("a deploy would change its rules")
+                }
+                _ => error,
+            }
+        })
     }
 
     /// Applies the changes, unless the options or the findings forbid that.
-    async fn conclude(&mut self, report: &mut DeployReport) -> anyhow::Result<()> {
+    async fn conclude(
+        &self,
+        plans: &[PlannedChange],
+        report: &mut DeployReport,
+    ) -> anyhow::Result<()> {
         let Deploy {
             accept,
             dry_run,
@@ -169,8 +184,8 @@ impl<'a> Deployment<'a> {
             ..
         } = *self.arguments;
         let findings: usize = report.buckets.iter().map(|it| it.findings.len()).sum();
-        let pending = self.file.entries.iter().zip(&mut report.buckets);
-        let pending = Vec::from_iter(pending.filter(|(_, it)| it.action != DeployAction::Keep));
+        let pending = plans.iter().zip(&mut report.buckets);
+        let pending = Vec::from_iter(pending.filter(|(planned, _)| !planned.changes_nothing()));
         let buckets = count(pending.len() as u64, "bucket");
         if check && !pending.is_empty() {
             return Err(FailureKind::Differs.error(format!("a deploy would change {buckets}")));
@@ -185,68 +200,32 @@ impl<'a> Deployment<'a> {
             self.format.note("dry run: nothing was changed");
             return Ok(());
         }
-        let mut steps = Vec::new();
-        for (entry, report) in pending {
-            let prepared = self.prepare(entry).await;
-            let step = prepared
-                .with_context(|| format!("no bucket was changed: {}", entry.create.bucket))?;
-            steps.push((step.needs_administrator(), entry, report));
+        let mut pushed = Vec::new();
+        for (planned, _) in &pending {
+            let prepared = async {
+                planned
+                    .push(&mut pushed, self.connection, self.format)
+                    .await?;
+                self.apply(planned, true).await
+            };
+            prepared
+                .await
+                .with_context(|| format!("no bucket was changed: {}", planned.bucket))?;
         }
-        // A caller who is no administrator then fails before anything has changed.
-        steps.sort_by_key(|(needs_administrator, ..)| !needs_administrator);
-        for (done, (_, entry, report)) in steps.into_iter().enumerate() {
-            let name = &entry.create.bucket;
-            let progress = ProgressLine::new(self.format);
-            let applied = progress
-                .during(&format!("deploying {name}"), self.apply(entry))
-                .await;
-            applied.with_context(|| format!("stopped at {name}, after {done} of {buckets}"))?;
+        for (done, (planned, report)) in pending.into_iter().enumerate() {
+            let applied = self.apply(planned, false).await;
+            applied.with_context(|| {
+                format!("stopped at {}, after {done} of {buckets}", planned.bucket)
+            })?;
             report.is_applied = true;
         }
         self.format.note(format_args!("deployed {buckets}"));
         Ok(())
     }
 
-    /// Pushes the bucket's new rules, and has the members try them.
-    async fn prepare(&mut self, entry: &BucketEntry) -> anyhow::Result<DeployStep> {
-        for role in [plan::RESOLVER, plan::VALIDATOR] {
-            if let Some(rule) = &self.plan_of(entry).await?.rules[role] {
-                self.book.push(rule, self.format).await?;
-            }
-        }
-        let plan = self.plan_of(entry).await?;
-        let without = &self.arguments.without;
-        let step = DeployStep::of(&plan, without);
-        step.rehearse(&plan, without, self.connection).await?;
-        Ok(step)
-    }
-
-    async fn apply(&mut self, entry: &BucketEntry) -> anyhow::Result<()> {
-        let mut plan = self.plan_of(entry).await?;
-        let accepted = risks::of(&plan, self.means);
-        for _ in 0..STEPS_MAX {
-            if plan.is_done() {
-                return Ok(());
-            }
-            let step = DeployStep::of(&plan, &self.arguments.without);
-            match step.take(self.connection).await {
-                Err(status) if matches!(status.code(), Code::AlreadyExists | Code::Aborted) => {}
-                taken => taken?,
-            }
-            self.book.refresh().await?;
-            plan = self.plan_of(entry).await?;
-            if risks::of(&plan, self.means)
-                .iter()
-                .any(|risk| !accepted.contains(risk))
-            {
-                break;
-            }
-        }
-        anyhow::ensure!(
-            plan.is_done(),
-            "it still differs in {}, perhaps because someone else is changing it; run the deploy again",
-            plan.changed.join(", ")
-        );
-        Ok(())
+    async fn apply(&self, planned: &PlannedChange, dry_run: bool) -> anyhow::Result<()> {
+        let what = format!("deploying {}", planned.bucket);
+        let applied = planned.apply(dry_run, self.connection);
+        ProgressLine::new(self.format).during(&what, applied).await
     }
 }

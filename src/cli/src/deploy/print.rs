@@ -2,12 +2,14 @@
 //!
 //! Invariant: deploying that file to the same cluster changes nothing.
 
-use super::file::{PARAMS, RULES};
-use super::plan::{RESOLVER, ROLES, VALIDATOR, binding};
+use super::file::{PARAMS, RESOLVER, ROLES, RULES, VALIDATOR, binding};
 use super::report::rebound;
 use super::rules::RuleBook;
 use crate::bucket::views::{SettingChange, changed_settings};
+use crate::plugin_names::reference;
 use rejoin_core::bucket::Properties;
+use rejoin_core::names::Digest;
+use rejoin_server::plugins::shipped::ShippedBuild;
 use rejoin_wire::bucket::encode;
 use rejoin_wire::proto::v1 as proto;
 use toml::{Table, Value};
@@ -15,7 +17,7 @@ use toml::{Table, Value};
 const HEADER: &str =
     "# To keep a script beside this file: rejoin plugin inspect NAME@VERSION --source > NAME.js\n";
 
-pub fn file_of(book: &RuleBook<'_>) -> String {
+pub fn file_of(book: &RuleBook) -> String {
     let mut text = String::new();
     for bucket in &book.buckets {
         let name = &bucket.bucket;
@@ -32,7 +34,7 @@ pub fn file_of(book: &RuleBook<'_>) -> String {
     }
 }
 
-fn lines_of(bucket: &proto::Bucket, book: &RuleBook<'_>) -> Vec<(String, Value)> {
+fn lines_of(bucket: &proto::Bucket, book: &RuleBook) -> Vec<(String, Value)> {
     let mut has = bucket.properties.clone().unwrap_or_default();
     let mut lines: Vec<(String, Value)> = Vec::new();
     let is_shared =
@@ -41,7 +43,7 @@ fn lines_of(bucket: &proto::Bucket, book: &RuleBook<'_>) -> Vec<(String, Value)>
         let Some(bound) = binding(&has, role).filter(|_| role == RESOLVER || !is_shared) else {
             continue;
         };
-        let label = book.label_of(&bound.plugin);
+        let label = label_of(&bound.plugin, book);
         lines.push(match role {
             RESOLVER if is_shared => (RULES.to_owned(), label.into()),
             RESOLVER if has.r#type.is_empty() => (ROLES[role].to_owned(), label.into()),
@@ -85,6 +87,18 @@ fn lines_of(bucket: &proto::Bucket, book: &RuleBook<'_>) -> Vec<(String, Value)>
         });
     }
     lines
+}
+
+/// How a file names a plugin of this cluster.
+fn label_of(digest: &str, book: &RuleBook) -> String {
+    if let Some(build) = Digest::parse(digest).and_then(ShippedBuild::by_digest) {
+        return build.name.to_owned();
+    }
+    let named = book.status(digest).and_then(|status| {
+        let name = reference(status.plugin.as_ref()?);
+        status.references.contains(&name).then_some(name)
+    });
+    named.unwrap_or_else(|| digest.to_owned())
 }
 
 /// A table if TOML can hold the same JSON, and otherwise the bytes.

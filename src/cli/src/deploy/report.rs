@@ -1,12 +1,14 @@
 //! What a deploy prints: the changes of each bucket, and what speaks against them.
 
-use super::file::RULES;
-use super::plan::{BucketPlan, RESOLVER, ROLES, VALIDATOR, binding, binding_mut};
+use super::file::{BucketEntry, RESOLVER, ROLES, RULES, VALIDATOR, binding, binding_mut};
 use crate::bucket::views::{SettingChange, changed_settings};
+use crate::output::each;
+use crate::plugin::plans::{PlannedChange, finding_line};
 use crate::plugin_names::PluginNames;
-use rejoin_core::bucket::GuestLimits;
+use rejoin_core::bucket::{GuestLimits, Properties};
 use rejoin_core::escape::one_line;
 use rejoin_core::limits::feeds::FEED_BYTES_DEFAULT;
+use rejoin_wire::bucket::encode;
 use rejoin_wire::guests::encode_limits;
 use rejoin_wire::proto::v1 as proto;
 use serde::Serialize;
@@ -27,6 +29,10 @@ pub struct BucketChanges {
     pub findings: Vec<String>,
     pub is_applied: bool,
     is_paused: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys_tried: Option<u64>,
+    #[serde(skip)]
+    trial: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -38,34 +44,41 @@ pub enum DeployAction {
 }
 
 impl BucketChanges {
-    pub fn new(plan: &BucketPlan, findings: Vec<String>, names: &PluginNames) -> Self {
-        let action = match &plan.found {
+    pub fn new(entry: &BucketEntry, planned: &PlannedChange, names: &PluginNames) -> Self {
+        let plan = &planned.plan;
+        let action = match &plan.before {
             None => DeployAction::Create,
-            Some(_) if plan.is_done() => DeployAction::Keep,
+            Some(_) if planned.changes_nothing() => DeployAction::Keep,
             Some(_) => DeployAction::Change,
         };
-        let mut changes = rule_changes(plan, names);
-        let has_chosen_fuel = |role| binding(&plan.asked, role).is_some_and(|it| it.fuel > 0);
-        let mut before = rebound(&plan.current, &plan.wanted, has_chosen_fuel);
-        if plan.asked.merge_on_put.is_none() && plan.current.policy != plan.wanted.policy {
-            before.merge_on_put = plan.wanted.merge_on_put;
+        let [current, wanted] = &[&plan.before, &plan.after].map(|bucket| {
+            let properties = bucket.as_ref().and_then(|it| it.properties.clone());
+            properties.unwrap_or_else(|| encode(&Properties::default()))
+        });
+        let given = &entry.create.properties;
+        let mut changes = rule_changes(entry, [current, wanted], names);
+        let has_chosen_fuel =
+            |role: usize| [given.resolver_fuel, given.validator_fuel][role].is_some();
+        let mut before = rebound(current, wanted, has_chosen_fuel);
+        if given.merge_on_put.is_none() && current.policy != wanted.policy {
+            before.merge_on_put = wanted.merge_on_put;
         }
-        changes.extend(changed_settings(&before, &plan.wanted));
+        changes.extend(changed_settings(&before, wanted));
         changes.retain(|change| action != DeployAction::Create || change.new.is_some());
         // Where that is set, `n` only repeats it.
-        if plan.current.replicas_per_zone() + plan.wanted.replicas_per_zone() > 0
-            && plan.asked.n.is_none()
-        {
+        if current.replicas_per_zone() + wanted.replicas_per_zone() > 0 && given.n.is_none() {
             changes.retain(|change| change.property != "n");
         }
-        let activation = plan.found.as_ref().and_then(|it| it.activation.as_ref());
+        let activation = plan.before.as_ref().and_then(|it| it.activation.as_ref());
         Self {
-            bucket: plan.name.clone(),
+            bucket: planned.bucket.clone(),
             action,
             changes,
-            findings,
+            findings: each(&plan.findings, finding_line),
             is_applied: false,
             is_paused: activation.is_some_and(|it| it.is_paused),
+            keys_tried: plan.keys_tried,
+            trial: planned.lines(),
         }
     }
 
@@ -85,15 +98,18 @@ impl BucketChanges {
     }
 }
 
-fn rule_changes(plan: &BucketPlan, names: &PluginNames) -> Vec<SettingChange> {
+fn rule_changes(
+    entry: &BucketEntry,
+    [current, wanted]: [&proto::Properties; 2],
+    names: &PluginNames,
+) -> Vec<SettingChange> {
     let change = |role: usize| {
-        let old = binding(&plan.current, role).map(|it| &it.plugin);
-        let new = plan.rules[role].as_ref();
-        let is_type = role == RESOLVER && !plan.wanted.r#type.is_empty();
-        (old != new.map(|rule| &rule.digest)).then(|| SettingChange {
+        let [old, new] = [current, wanted].map(|it| binding(it, role).map(|it| &it.plugin));
+        let is_type = role == RESOLVER && !wanted.r#type.is_empty();
+        (old != new).then(|| SettingChange {
             property: if is_type { "type" } else { ROLES[role] }.to_owned(),
             old: old.map(|digest| names.label(digest).to_string()),
-            new: new.map(|rule| rule.label.clone()),
+            new: new.and(entry.label(role)).cloned(),
         })
     };
     match [RESOLVER, VALIDATOR].map(change) {
@@ -156,20 +172,20 @@ impl Display for DeployReport {
                 DeployAction::Keep if it.is_paused => ('=', "its resolver stays paused".to_owned()),
                 DeployAction::Keep => continue,
             };
-            rows.push((sign, &it.bucket, summary, &it.findings[..]));
+            rows.push((sign, &it.bucket, summary, &it.trial[..]));
         }
         for bucket in &self.unlisted {
             rows.push(('?', bucket, "is not in the file, and stays".to_owned(), &[]));
         }
         let width = rows.iter().map(|row| row.1.len()).max().unwrap_or(0);
-        for (sign, bucket, summary, findings) in rows {
+        for (sign, bucket, summary, trial) in rows {
             writeln!(
                 f,
                 "{}",
                 format!("{sign} {bucket:width$}  {summary}").trim_end()
             )?;
-            for finding in findings {
-                writeln!(f, "    {finding}")?;
+            for line in trial {
+                writeln!(f, "    {line}")?;
             }
         }
         if self

@@ -169,7 +169,7 @@ async fn create_bucket(
                 properties: Some(properties),
                 update_mask: Some(prost_types::FieldMask { paths }),
                 allow_unlawful: false,
-                allow_layout_change: false,
+                accept: true,
             });
             let updated = node.buckets().update(request).await?;
             updated.into_inner().nodes_reached

@@ -35,7 +35,7 @@ pub async fn activate(
         without: activate.without,
         dry_run: activate.dry_run,
         allow_unlawful: activate.allow_unlawful,
-        allow_layout_change: activate.allow_layout_change,
+        accept: activate.accept,
         edits: activate.edits,
     };
     let reply = send(&request, connection, format).await?;
@@ -60,7 +60,7 @@ pub async fn activate(
 }
 
 /// Sends an activation, waits while the members compile the plugin, and prints the warnings.
-pub async fn send(
+async fn send(
     request: &proto::ActivateRequest,
     connection: &Connection,
     format: Format,
@@ -189,6 +189,7 @@ async fn print_history(bucket: Option<proto::Bucket>, connection: &Connection, f
         resolver: properties.resolver,
         validator: properties.validator,
         merge_on_put: properties.merge_on_put.unwrap_or(false),
+        is_rolled_back: false,
     };
     let names = connection.plugin_names(format).await;
     format.print(&HistoryView::new(&activation, bucket.bucket, &now, &names));
@@ -235,6 +236,7 @@ views! {
         resolver: Option<PluginLabel> = label(&binding.resolver, names),
         validator: Option<PluginLabel> = label(&binding.validator, names),
         merge_on_put: bool,
+        is_rolled_back: bool,
     }
 }
 
@@ -297,7 +299,15 @@ impl EpochView {
         let merges = if self.merge_on_put { "yes" } else { "no" };
         let validator = self.validator.as_ref().map(|plugin| format!("{plugin:#}"));
         [
-            self.epoch.to_string(),
+            format!(
+                "{}{}",
+                self.epoch,
+                if self.is_rolled_back {
+                    " (rolled back)"
+                } else {
+                    ""
+                }
+            ),
             policy,
             merges.to_owned(),
             validator.unwrap_or_default(),

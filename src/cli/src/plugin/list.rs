@@ -60,10 +60,7 @@ async fn find_or_shipped(wanted: &str, connection: &Connection) -> anyhow::Resul
 }
 
 /// The digest of the one among these plugins that a name means now, if any.
-pub fn meant_by(
-    wanted: &str,
-    mut plugins: Vec<proto::PluginStatus>,
-) -> anyhow::Result<Option<String>> {
+fn meant_by(wanted: &str, mut plugins: Vec<proto::PluginStatus>) -> anyhow::Result<Option<String>> {
     plugins.retain(|status| !is_superseded(status, wanted));
     lookup(wanted, plugins)
 }

@@ -6,7 +6,6 @@
 
 mod activation;
 mod build;
-pub(crate) mod comparison;
 mod fixtures;
 mod freshness;
 mod inspect;
@@ -15,13 +14,12 @@ mod manifest;
 mod new;
 pub(crate) mod offline;
 mod pin;
+pub(crate) mod plans;
 mod recipe;
-mod repack;
 mod replay;
 mod shadow;
-pub(crate) mod source;
+mod source;
 mod stats;
-pub(crate) mod stored_keys;
 mod template;
 mod test;
 mod tool;

@@ -6,12 +6,8 @@
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_sandbox::cases;
-use rejoin_sandbox::laws::admission::{examine_upload, refused};
-use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
 use rejoin_sandbox::script::{FIRST_VERSION, Packer, Script, script_stem};
-use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::files;
 use rejoin_system::supervisor::blocking;
 use std::path::Path;
@@ -80,15 +76,6 @@ impl OfflineLibrary {
         let (packed, lines) = blocking("packing a script", pack).await?;
         log.extend(lines);
         Ok(packed?)
-    }
-
-    /// Fails if a node would refuse the push. It blocks.
-    pub fn examine(&self, admitted: &Admitted) -> Result<LawReport, UploadError> {
-        if let Some(message) = cases::finding(&cases::run(&self.library, admitted)?) {
-            return Err(UploadError::Script { message });
-        }
-        let report = examine_upload(&self.library, admitted)?;
-        refused(&report).map_or(Ok(report), Err)
     }
 
     /// Removes every plugin. The script engine stays loaded.

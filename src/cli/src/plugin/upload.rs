@@ -24,11 +24,11 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 /// Bytes of a plugin in one message.
-const CHUNK_BYTES: usize = 512 * 1024;
+pub(super) const CHUNK_BYTES: usize = 512 * 1024;
 /// Until the node has all bytes.
-const SEND_TIMEOUT: Duration = Duration::from_secs(180);
+pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(180);
 /// A node at work says so every second.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the bytes of an upload are.
 #[derive(Clone, Copy)]

@@ -49,6 +49,8 @@ pub struct Past {
     pub merge_on_put: bool,
     pub merge_off: Option<MergeOff>,
     pub validator: Option<Binding>,
+    /// A rollback has ended it.
+    pub is_rolled_back: bool,
 }
 
 /// Why merge on put is off.
@@ -134,6 +136,7 @@ impl Past {
             merge_on_put: decode_flag(reader)?,
             merge_off: None,
             validator: Binding::decode_optional(reader)?,
+            is_rolled_back: false,
         };
         Granted::decode(reader)?.give(&mut past.policy, &mut past.validator);
         let mut bound = past.policy.resolver().into_iter().chain(&past.validator);
@@ -164,6 +167,10 @@ impl Activation {
         let kept = self.past.iter().take_while(fits).count();
         self.past.truncate(kept.max(1)); // A rollback stays possible.
         self.epoch = self.epoch.saturating_add(1);
+    }
+
+    pub(super) fn has_rollback(&self) -> bool {
+        self.past.iter().any(|past| past.is_rolled_back)
     }
 
     pub(super) fn encode(&self, writer: &mut Writer) {

@@ -8,6 +8,7 @@ use super::activation::{Blame, PAUSED, Past};
 use super::{Binding, MergeOff, Properties, ValidatorMode};
 use crate::bucket::activation::QUARANTINED;
 use crate::names::Digest;
+use std::collections::BTreeSet;
 
 /// One of a bucket's two bindings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +59,7 @@ impl Properties {
             merge_on_put: self.merge_on_put,
             merge_off: self.merge_off,
             validator: self.validator.clone(),
+            is_rolled_back: false,
         }
     }
 
@@ -133,7 +135,30 @@ impl Properties {
             },
             ..self.clone()
         };
-        back.after(self)
+        let mut back = back.after(self);
+        if back.activation.epoch != self.activation.epoch {
+            back.activation.past[0].is_rolled_back = true;
+        }
+        back
+    }
+
+    /// The plugins that `next` binds with the very params that a rollback has left, unless they have been bound again since.
+    pub fn left_by_rollback(&self, next: &Properties) -> BTreeSet<Digest> {
+        let roles: [fn(&Past) -> Option<&Binding>; 2] = [
+            |past| past.policy.resolver(),
+            |past| past.validator.as_ref(),
+        ];
+        let now = self.as_past();
+        let next = next.as_past();
+        let left = roles.into_iter().filter_map(|role| {
+            let wanted = role(&next)?;
+            let is_same =
+                |bound: &Binding| bound.digest == wanted.digest && bound.params == wanted.params;
+            let mut epochs = std::iter::once(&now).chain(&self.activation.past);
+            let latest = epochs.find(|past| role(past).is_some_and(is_same))?;
+            latest.is_rolled_back.then_some(wanted.digest)
+        });
+        left.collect()
     }
 
     /// Selects the merges of resolvers that are no longer bound: since an epoch, by digest, or else of the previous resolver.
@@ -293,6 +318,17 @@ mod tests {
             validated(&bound(1), 9).role_rolled_back(BindingRole::Resolver, None),
             Err(RollbackError::RoleUnchanged)
         );
+    }
+
+    #[test]
+    fn binding_counts_as_left_by_a_rollback_until_it_is_bound_again() {
+        let bad = validated(&bound(2).after(&bound(1)), 9);
+        assert_eq!(bad.left_by_rollback(&bound(1)), [].into());
+        let back = bad.role_rolled_back(BindingRole::Resolver, None).unwrap();
+        let later = validated(&back, 8);
+        assert_eq!(later.left_by_rollback(&bad), [Digest([2; 32])].into());
+        let replaced = bound(3).after(&bad.clone().after(&later));
+        assert_eq!(replaced.left_by_rollback(&bad), [].into());
     }
 
     #[test]

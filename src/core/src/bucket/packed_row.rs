@@ -40,7 +40,9 @@ const EDITS: u8 = 128;
 impl Properties {
     /// Whether this form can hold all of them.
     pub fn fits_packed_row(&self) -> bool {
-        self.write_tokens != Some(false) && self.keep_request_ids_ms.is_none()
+        self.write_tokens != Some(false)
+            && self.keep_request_ids_ms.is_none()
+            && !self.activation.has_rollback()
     }
 
     pub fn encode(&self, writer: &mut Writer) {

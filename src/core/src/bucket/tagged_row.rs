@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use rejoin_edits::Layout;
 
-const LAST_TAG: u8 = 21;
+const LAST_TAG: u8 = 22;
 
 impl Properties {
     pub fn encode_tagged(&self, writer: &mut Writer) {
@@ -86,6 +86,11 @@ impl Properties {
             19 if let Some(feed) = self.feed => feed.encode(writer),
             20 if let Some(is_on) = self.write_tokens => writer.byte(is_on.into()),
             21 if let Some(ms) = self.keep_request_ids_ms => writer.number(ms),
+            22 if self.activation.has_rollback() => {
+                for past in &self.activation.past {
+                    writer.byte(past.is_rolled_back.into());
+                }
+            }
             _ => {}
         }
     }
@@ -137,6 +142,11 @@ impl Properties {
             19 => self.feed = Some(FeedLimits::decode(reader)?),
             20 => self.write_tokens = Some(decode_flag(reader)?),
             21 => self.keep_request_ids_ms = Some(reader.number()?),
+            22 => {
+                for past in &mut self.activation.past {
+                    past.is_rolled_back = decode_flag(reader)?;
+                }
+            }
             _ => return Err(DecodeError::Malformed("the tag of a bucket's field")),
         }
         Ok(())
@@ -189,7 +199,7 @@ mod tests {
     #[test]
     fn stored_fields_keep_their_bytes_and_those_of_a_later_release_are_left() {
         const STORED: &[u8] = b"\x01\x05\x05\x02\x02\0\0\x14\x01\0\x15\x02\xe8\x07";
-        const LATER: &[u8] = b"\x16\x01\x07";
+        const LATER: &[u8] = b"\x17\x01\x07";
         let properties = Properties {
             n: 5,
             write_tokens: Some(false),
@@ -200,6 +210,21 @@ mod tests {
         let mut reader = Reader::new([STORED, LATER].concat().into());
         assert_eq!(Properties::decode_tagged(&mut reader), Ok(properties));
         assert_eq!(reader.rest(), LATER);
+    }
+
+    #[test]
+    fn rollback_is_stored_as_a_flag_for_each_past_epoch() {
+        let latest = Properties {
+            policy: Policy::LastWriteWins,
+            merge_on_put: true,
+            ..Properties::default()
+        };
+        let latest = latest.after(&Properties::default());
+        let back = latest.rolled_back(None).unwrap();
+        assert!(!back.fits_packed_row());
+        assert!(encoded(&back).ends_with(b"\x16\x02\x01\0"));
+        let mut reader = Reader::new(encoded(&back));
+        assert_eq!(Properties::decode_tagged(&mut reader), Ok(back));
     }
 
     #[test]

@@ -63,5 +63,11 @@ const _: () = assert!(RETAINED_BYTES_DEFAULT <= RETAINED_BYTES_SET_MAX);
 const _: () = assert!(STAGE_TIMEOUT_MS < UPLOAD_STAGE_MS_MAX);
 const _: () = assert!(UNMERGE_WINDOW <= UNMERGE_KEYS_MAX);
 
-/// How long another version of a type is tried on stored states. It leaves most of a default deadline for the edit itself.
-pub const STORED_STATES_CHECK_MS: u64 = 1_500;
+/// The stored keys on which a change of a bucket's rules is tried, unless its caller chooses.
+pub const TRIAL_KEYS_DEFAULT: u64 = 1_000;
+/// How long an update or an activation tries them.
+pub const TRIAL_MS_MAX: u64 = 60_000;
+/// The same for a rollback that no finding can stop.
+pub const ROLLBACK_TRIAL_MS_MAX: u64 = 3_000;
+/// The trials that one node runs at once. Others wait.
+pub const TRIALS_MAX: usize = 4;

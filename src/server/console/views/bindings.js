@@ -54,6 +54,16 @@ export function overrideField() {
   );
 }
 
+export function acceptField() {
+  return field(
+    "If stored documents would change",
+    select({ name: "accept" }, [
+      ["", "Stop, and show which"],
+      ["true", "Go on"],
+    ]),
+  );
+}
+
 /** `given` has the `bucket`, the `plugin` or both, and perhaps a `role`. The dialog asks for the one that is missing. */
 export function activate(given) {
   const name = given.plugin ? pluginName(given.plugin) : "a plugin";
@@ -61,7 +71,7 @@ export function activate(given) {
     title: given.bucket ? `Activate ${name} in ${given.bucket}?` : `Activate ${name}?`,
     fields: [
       hint(
-        "Every member first runs the plugin's samples, and all must get the same results. You can roll back afterwards.",
+        "Every member first runs the plugin's samples, and all must get the same results. The plugin is then tried on stored keys. You can roll back afterwards.",
       ),
       choice(given, cluster.plugins),
       paramsField("Leave empty to keep the current params."),
@@ -83,15 +93,17 @@ export function activate(given) {
         "For a bucket that does not merge edits.",
       ),
       overrideField(),
+      acceptField(),
     ],
     submit: "Activate",
     busy: "Comparing results…",
-    async run({ merge_on_put, edits, override, ...values }) {
+    async run({ merge_on_put, edits, override, accept, ...values }) {
       const request = {
         ...requestOf(given, values),
         merge_on_put: merge_on_put ? merge_on_put === "true" : undefined,
         edits: edits ? false : undefined,
         allow_unlawful: Boolean(override),
+        accept: Boolean(accept),
       };
       const reply = await call("Plugins/Activate", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
       return `${pluginName(reply.digest)} is active in ${request.bucket}, ${reach(reply)}.`;
@@ -103,12 +115,16 @@ export function activate(given) {
 export function upgrade({ bucket, activation }, { name, shipped_version, digest, is_validator }) {
   confirm({
     title: `Upgrade ${name} to ${shipped_version} in ${bucket}?`,
-    fields: hint("Params and limits stay as they are.", activation?.is_paused && " This resumes the paused resolver."),
+    fields: [
+      hint("Params and limits stay as they are.", activation?.is_paused && " This resumes the paused resolver."),
+      acceptField(),
+    ],
     submit: "Upgrade",
     busy: "Comparing results…",
-    async run() {
+    async run({ accept }) {
       const role = is_validator ? "PLUGIN_ROLE_VALIDATOR" : "PLUGIN_ROLE_RESOLVER";
-      const reply = await call("Plugins/Activate", { bucket, plugin: digest, role }, { timeoutMs: PLUGIN_TIMEOUT_MS });
+      const request = { bucket, plugin: digest, role, accept: Boolean(accept) };
+      const reply = await call("Plugins/Activate", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
       return `${name} ${shipped_version} is active in ${bucket}, ${reach(reply)}.`;
     },
   });

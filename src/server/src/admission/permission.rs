@@ -82,6 +82,13 @@ impl Permission {
         checked.map_err(|refusal| self.refuse(&refusal))
     }
 
+    /// For a request whose needs are known only when it has been worked out.
+    pub(crate) fn require(&self, need: Requirement, bucket: &str) -> Result<(), Status> {
+        let KnownCaller { access, caller } = &*self.client;
+        let checked = access.judge(caller, |rights| need.check(rights, Some(bucket)));
+        checked.flatten().map_err(|refusal| self.refuse(&refusal))
+    }
+
     fn refuse(&self, refusal: &AccessRefusal) -> Status {
         let attempt = Attempt {
             caller: Some(&self.client.caller),

@@ -17,17 +17,21 @@ use tonic::Status;
 use tonic::body::Body;
 
 /// Methods that take long because clients send much data: each has its own timeouts, per part and for the result.
-const UPLOADS: [&str; 3] = [
+const UPLOADS: [&str; 4] = [
     "/rejoin.v1.Backups/Restore",
+    "/rejoin.v1.Buckets/Plan",
     "/rejoin.v1.Plugins/Push",
     "/rejoin.v1.Plugins/Upload",
 ];
 
-/// Methods that may run a law check. Fuel bounds it, but with an interpreter on a busy node it takes minutes.
-const BINDINGS: [&str; 3] = [
+/// Methods that may run a law check or a trial. Fuel bounds it, but with an interpreter on a busy node it takes minutes.
+const BINDINGS: [&str; 6] = [
+    "/rejoin.v1.Buckets/ApplyPlan",
     "/rejoin.v1.Buckets/Create",
     "/rejoin.v1.Buckets/Update",
     "/rejoin.v1.Plugins/Activate",
+    "/rejoin.v1.Plugins/Rollback",
+    "/rejoin.v1.Plugins/RollbackRole",
 ];
 
 /// A request that holds one of its connection's places.
@@ -169,9 +173,9 @@ mod tests {
                 http::Response::new(Body::empty())
             })
         };
-        let uploads: Vec<_> = [UPLOADS, BINDINGS]
-            .as_flattened()
+        let uploads: Vec<_> = UPLOADS
             .iter()
+            .chain(&BINDINGS)
             .inspect(|path| assert!(rule(path).is_some(), "{path} is no method"))
             .map(|path| tokio::spawn(waiting(*path)))
             .collect();

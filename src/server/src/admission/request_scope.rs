@@ -123,6 +123,19 @@ impl RequestScope for proto::UpdateBucketRequest {
     }
 }
 
+impl RequestScope for proto::ApplyPlanRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn detail(&self) -> Option<String> {
+        let wanted = self.wanted.as_ref()?;
+        let bound = wanted.properties.as_ref().map(bound).unwrap_or_default();
+        let detail = format!("dry_run={} rules={} {bound}", self.dry_run, wanted.rules);
+        Some(detail.trim_end().to_owned())
+    }
+}
+
 impl RequestScope for proto::RemoveBucketRequest {
     fn bucket(&self) -> Option<&str> {
         Some(&self.bucket)

@@ -20,7 +20,8 @@ use tonic::Status;
 use tonic::body::Body;
 
 /// Response streams that last as long as there is data to send. Their clients resume or restart them.
-const CUT: [&str; 3] = [
+const CUT: [&str; 4] = [
+    "/rejoin.v1.Buckets/Plan",
     "/rejoin.v1.Plugins/Upload",
     "/rejoin.v1.Plugins/Unmerge",
     "/rejoin.v1.Backups/Read",

@@ -5,7 +5,7 @@
 use crate::admission::deadline::Deadline;
 use crate::kv::listing;
 use crate::node::{Node, lookup};
-use crate::ops::explain::merge_log;
+use crate::ops::explain::stored;
 use crate::status;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -56,7 +56,7 @@ async fn of_key(
     let key = decode_key(bucket, key).map_err(status::of_request)?;
     // A save in between moves changes from the versions into the log, so the log is read last.
     let found = lookup::get(node, &key, deadline.left_ms()).await?;
-    let log = merge_log(node, &key).await?;
+    let (_, log) = stored(node, &key).await?;
     let wall_ms = node.clock.now().wall_ms;
     let object = Object::from_parts(&found.context, found.siblings);
     let logged = log.iter().flat_map(|entry| &entry.inputs);

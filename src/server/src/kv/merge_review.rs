@@ -15,6 +15,7 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::coordinator::shown::unmerged;
+use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, shown};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
@@ -50,7 +51,16 @@ impl MergeReview {
     /// None unless the bucket has such a validator, and enforces it. A raw read gets the state of a typed key as it is.
     pub fn new(node: &Node, bucket: &BucketName, is_raw: bool) -> Option<Self> {
         let snapshot = node.membership.peek();
-        let properties = snapshot.catalog.bucket(bucket)?;
+        Self::of(&snapshot, bucket, snapshot.catalog.bucket(bucket)?, is_raw)
+    }
+
+    /// The same for properties that the bucket need not have.
+    pub fn of(
+        snapshot: &Snapshot,
+        bucket: &BucketName,
+        properties: &Properties,
+        is_raw: bool,
+    ) -> Option<Self> {
         properties.validator.as_ref()?;
         let level = snapshot.catalog.validator_level(properties);
         if properties.validator_mode == ValidatorMode::Warn
@@ -202,7 +212,7 @@ impl Calls<'_> {
             .until
             .saturating_duration_since(Instant::now())
             .as_millis() as u64;
-        let answer = self.host.guests.ask(None, question, left_ms).await;
+        let answer = self.host.ask(None, question, left_ms).await;
         self.fuel += answer.fuel().unwrap_or(0);
         answer
     }

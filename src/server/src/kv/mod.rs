@@ -6,7 +6,7 @@ pub mod batch;
 mod changes;
 mod fit;
 pub mod listing;
-mod merge_review;
+pub(crate) mod merge_review;
 pub(crate) mod pipeline;
 pub(crate) mod preview;
 mod rpc;

@@ -95,7 +95,8 @@ pub async fn try_write(
     })
 }
 
-async fn run(
+/// Answers the questions of a preview until it ends.
+pub async fn run(
     host: &PluginHost,
     preview: Result<PutPreview, PutError>,
     deadline: Deadline,
@@ -106,8 +107,7 @@ async fn run(
         match step {
             PreviewStep::Ask(question) => {
                 let sender = Some(preview.sender());
-                step = preview
-                    .on_answer(host.guests.ask(sender, *question, deadline.left_ms()).await)?
+                step = preview.on_answer(host.ask(sender, *question, deadline.left_ms()).await)?
             }
             PreviewStep::Done(reply) => return Ok(*reply),
         }

@@ -16,6 +16,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::limits::resolving::QUERY_BYTES_MAX;
 use rejoin_core::limits::scans::GUEST_RETRY_PAUSE_MS;
+use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question, Sender, canonical};
@@ -40,7 +41,11 @@ impl Viewer {
     /// None unless the bucket has a type.
     pub fn new(node: &Node, bucket: &BucketName) -> Option<Self> {
         let snapshot = node.membership.peek();
-        let properties = snapshot.catalog.bucket(bucket)?;
+        Self::of(&snapshot, bucket, snapshot.catalog.bucket(bucket)?)
+    }
+
+    /// The same for properties that the bucket need not have.
+    pub fn of(snapshot: &Snapshot, bucket: &BucketName, properties: &Properties) -> Option<Self> {
         properties.data_type()?;
         let properties = snapshot.catalog.restricted(properties);
         let mut binding = properties.policy.resolver()?.clone();
@@ -119,9 +124,7 @@ impl Viewer {
                 ask,
             };
             let left_ms = timeout_ms.saturating_sub(begun.elapsed().as_millis() as u64);
-            host.guests
-                .ask(self.sender.clone(), question, left_ms)
-                .await
+            host.ask(self.sender.clone(), question, left_ms).await
         };
         // The read leaves siblings if the resolver is over its budget, or if together they exceed the limit of a value.
         let mut answer = if needs_merge {

@@ -377,6 +377,9 @@ impl MembershipHandle {
         if self.snapshot().previous_release().reads_no_tagged_rows() {
             // Beside such a node, tokens are off unless the row asks for them.
             properties.write_tokens.take_if(|is_on| !*is_on);
+            for past in &mut properties.activation.past {
+                past.is_rolled_back = false;
+            }
         }
         let subject = Subject::Bucket(name.clone());
         let written = self.edit(subject, Fact::Bucket(properties), expected);

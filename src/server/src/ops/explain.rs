@@ -99,19 +99,25 @@ pub async fn explain(
     })
 }
 
-/// The entries of a key's merge log at the primaries that answer. It may have each several times.
-pub async fn merge_log(node: &Node, key: &Key) -> Result<Vec<MergeLogEntry>, Status> {
+/// What the primaries that answer hold of a key together, and the entries of their merge logs, which may repeat. No plugin runs for that.
+pub async fn stored(node: &Node, key: &Key) -> Result<(Object, Vec<MergeLogEntry>), Status> {
     let snapshot = node.snapshot();
     let replicas = properties_of(node, key.bucket())?.replicas();
     let stored = snapshot.catalog.stored_key(key.clone());
     let partition = snapshot.placement.partition_of(&stored);
     let primaries = snapshot.placement.primaries(partition, replicas);
-    let inspected = join_all(primaries.iter().map(|id| inspect(node, id, key))).await;
+    let asked = primaries.iter().filter(|id| node.reachability.reaches(id));
+    let inspected = join_all(asked.map(|id| inspect(node, id, key))).await;
     if inspected.iter().all(Result::is_err) {
         return Err(status::of_get(GetError::NoAnswer));
     }
-    let inspected = inspected.into_iter().flatten();
-    Ok(inspected.flat_map(|replica| replica.replaced).collect())
+    let mut object = Object::default();
+    let mut merges = Vec::new();
+    for replica in inspected.into_iter().flatten() {
+        object.sync(replica.object);
+        merges.extend(replica.replaced);
+    }
+    Ok((object, merges))
 }
 
 async fn inspect(node: &Node, id: &NodeId, key: &Key) -> Result<Inspected, String> {

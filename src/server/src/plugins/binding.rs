@@ -5,11 +5,14 @@
 use super::distribution::Plugins;
 use super::shipped::ShippedPlugin;
 use super::stored_sample::StoredSample;
+use super::upload::drafts::Drafts;
 use crate::node::{Node, lookup};
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{Binding, Policy, Properties, ValidatorLevel};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::grade::Action;
 use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::{BucketName, Digest};
@@ -28,9 +31,29 @@ pub struct BindingChecks<'a> {
     pub(super) plugins: &'a Arc<Plugins>,
     pub(super) is_restored: bool,
     pub(super) allows_unlawful: bool,
+    /// With these, the checks add no plugin to the cluster.
+    pub(super) drafts: Option<&'a Drafts<'a>>,
 }
 
-impl BindingChecks<'_> {
+impl<'a> BindingChecks<'a> {
+    /// For a plan, whose plugins the cluster need not have.
+    pub fn drafting(self, drafts: &'a Drafts<'a>) -> Self {
+        Self {
+            drafts: Some(drafts),
+            ..self
+        }
+    }
+
+    /// What this node knows of the cluster, as if the drafts had been pushed.
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        let drafted = self.drafts.and_then(Drafts::snapshot);
+        drafted.unwrap_or_else(|| self.node.snapshot())
+    }
+
+    pub fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.snapshot().catalog)
+    }
+
     /// For a bucket that may come from a backup.
     pub fn restoring(self, is_restored: bool) -> Self {
         Self {
@@ -45,22 +68,6 @@ impl BindingChecks<'_> {
             allows_unlawful,
             ..self
         }
-    }
-
-    /// Checks properties against this cluster: its disks and its plugins. A bucket may ask for more replicas than there are
-    /// nodes: it gets one per node, and more when nodes join. Returns the plugins' warnings about their params.
-    pub async fn check(&self, properties: &Properties) -> Result<Vec<String>, Status> {
-        lookup::check_durability(self.node, properties)?;
-        let mut warnings = Vec::new();
-        if let Policy::Resolver(binding) = &properties.policy {
-            warnings.extend(self.check_binding("resolver", binding).await?);
-        }
-        self.check_type(properties)?;
-        if let Some(binding) = &properties.validator {
-            warnings.extend(self.check_binding("validator", binding).await?);
-        }
-        self.check_validator(properties)?;
-        Ok(warnings)
     }
 
     /// Operations are merges on put, so a type has to be lawful.
@@ -79,7 +86,7 @@ impl BindingChecks<'_> {
                 format!("this plugin cannot be the type of this bucket. Law check: {finding}");
             status::not_now(Reason::UnlawfulResolver, error)
         };
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         if let Some((_, incident)) = catalog.incident_of(resolver) {
             return Err(unfit(&incident.finding));
         }
@@ -115,7 +122,7 @@ impl BindingChecks<'_> {
 
     /// Whether a type has been accepted for this bucket before, perhaps under laws that were less strict (invariant 10).
     fn is_in_use(&self, bucket: &BucketName, wanted: &Binding) -> bool {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let known = catalog.bucket(bucket).filter(|known| known.merge_on_put);
         let is_same = |bound: &Binding| {
             bound.digest == wanted.digest
@@ -130,12 +137,15 @@ impl BindingChecks<'_> {
 
     /// Adds a shipped plugin to the cluster, and waits until the reachable nodes can run it. Does nothing for an uploaded one.
     pub async fn provide(&self, digest: Digest) -> Result<(), Status> {
-        let is_listed = || self.node.membership.catalog().plugin(digest).is_some();
-        let is_uploaded = is_listed() && !self.node.membership.catalog().is_shipped(digest);
+        let is_listed = || self.catalog().plugin(digest).is_some();
+        let is_uploaded = is_listed() && !self.catalog().is_shipped(digest);
         let Some(shipped) = ShippedPlugin::by_digest(digest).filter(|_| !is_uploaded) else {
             return Ok(());
         };
         lookup::check_editable(self.node)?;
+        if let Some(drafts) = self.drafts {
+            return Ok(drafts.add_shipped(shipped).await?);
+        }
         let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
         match tokio::time::timeout(limit, self.plugins.install(shipped)).await {
             Ok(Ok(installed)) => Ok(installed?),
@@ -147,7 +157,7 @@ impl BindingChecks<'_> {
     }
 
     /// Makes a plugin of the cluster ready on this node.
-    pub(super) async fn stage(&self, digest: Digest) -> Result<(), Status> {
+    pub async fn stage(&self, digest: Digest) -> Result<(), Status> {
         let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
         let stage = tokio::time::timeout(limit, self.plugins.stage(digest)).await;
         let stage = stage.map_err(|_| still_compiling())?;
@@ -161,7 +171,7 @@ impl BindingChecks<'_> {
         binding: &Binding,
     ) -> Result<Vec<String>, Status> {
         let digest = binding.digest;
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let Some(facts) = catalog.plugin(digest) else {
             let error = format!("there is no plugin {digest}; upload it with `rejoin plugin push`");
             return Err(status::missing(Reason::NoSuchPlugin, error));
@@ -237,7 +247,7 @@ impl BindingChecks<'_> {
         let Policy::Resolver(resolver) = properties.policy.clone() else {
             return Ok(None);
         };
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let graded = catalog
             .plugin(resolver.digest)
             .and_then(|facts| facts.graded.as_ref());

@@ -1,9 +1,8 @@
 //! The warnings in every reply that binds a plugin: what is wrong with the bucket's rules, and what follows from it.
 //!
-//! Invariant: no plugin runs or is compiled for a warning, so a rollback never waits for one.
+//! Invariant: no plugin runs or is compiled for a warning.
 
 use super::binding::BindingChecks;
-use super::layout::list_warnings;
 use super::merging::LawVerdict;
 use super::shipped::ShippedPlugin;
 use rejoin_core::bucket::{Binding, MergeOff, Properties, ValidatorLevel, ValidatorMode};
@@ -96,8 +95,8 @@ impl BindingChecks<'_> {
         before: &Properties,
         after: &Properties,
     ) -> Vec<String> {
-        let catalog = self.node.membership.catalog();
-        let mut warnings = list_warnings(before, after);
+        let catalog = self.catalog();
+        let mut warnings = Vec::new();
         if before.merges_edits()
             && catalog.validator_level(before).sees_writes()
             && let Some((old, new)) = before.policy.resolver().zip(after.policy.resolver())
@@ -191,7 +190,7 @@ impl BindingChecks<'_> {
                 "the validator {plugin} only warns, so writes that it refuses are stored; `rejoin bucket set {bucket} --reset validator-warns` enforces it"
             )];
         }
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         if !catalog.validator_level(after).sees_writes() {
             return Vec::new();
         }
@@ -210,7 +209,7 @@ impl BindingChecks<'_> {
 
     /// For a plugin that has both roles, of which one is unbound or has another version.
     fn roles_warning(&self, bucket: &BucketName, after: &Properties) -> Option<String> {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let resolver = after.policy.resolver()?;
         let plugin = self.label(resolver.digest);
         let validates = catalog.plugin(resolver.digest)?.is_validator;
@@ -245,7 +244,7 @@ impl BindingChecks<'_> {
         after: &Properties,
         verdict: &LawVerdict,
     ) -> Option<String> {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let resolver = after.policy.resolver()?;
         let plugin = self.label(resolver.digest);
         if let Some((scope, incident)) = catalog.incident_of(resolver)
@@ -294,7 +293,7 @@ impl BindingChecks<'_> {
         before: &Properties,
         after: &Properties,
     ) -> Option<String> {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         catalog.upload_finding(before.policy.resolver()?)?;
         (after.merge_off == Some(MergeOff::Chosen) && !catalog.withholds_merging(before)).then(|| {
             format!(
@@ -339,7 +338,7 @@ impl BindingChecks<'_> {
 
     /// Whether both are versions of one plugin.
     fn is_same_plugin(&self, one: &Binding, other: &Binding) -> bool {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let name = |digest| catalog.plugin(digest).map(|facts| &facts.name);
         name(one.digest) == name(other.digest)
     }
@@ -357,8 +356,8 @@ impl BindingChecks<'_> {
         Some(self.loaded(digest)?.description)
     }
 
-    pub(super) fn label(&self, digest: Digest) -> String {
-        match self.node.membership.catalog().plugin(digest) {
+    pub fn label(&self, digest: Digest) -> String {
+        match self.catalog().plugin(digest) {
             Some(facts) => format!("{}@{}", facts.name, facts.version),
             None => digest.to_string(),
         }

@@ -13,6 +13,7 @@ use crate::peers::links::Peers;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use rand::seq::SliceRandom as _;
 use rejoin_core::limits::links::FETCH_DIALS_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
@@ -24,11 +25,13 @@ use rejoin_system::supervisor::{blocking, for_request, until_stopped};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, RwLock, Semaphore, watch};
+use tokio::sync::{Mutex, Notify, RwLock, Semaphore, watch};
 use tonic::{Code, Status};
 
 /// The retry interval after a failed fetch.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a draft stays compiled, for the push that usually follows its plan.
+const DRAFT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The plugins of one node.
 pub struct Plugins {
@@ -46,6 +49,8 @@ pub struct Plugins {
     pub(crate) naming: Mutex<()>,
     /// Held from the choice of a script's version until the catalog has it.
     pub(crate) versioning: Mutex<()>,
+    /// Notified when a plan has admitted a plugin that the catalog does not name.
+    pub(crate) drafted: Notify,
     law_checks: LawCheckRunner,
 }
 
@@ -89,6 +94,7 @@ impl Plugins {
             staging: Mutex::default(),
             naming: Mutex::default(),
             versioning: Mutex::default(),
+            drafted: Notify::new(),
             law_checks,
         }
     }
@@ -185,6 +191,7 @@ impl Plugins {
             tokio::select! {
                 _ = changed.changed() => {}
                 _ = damaged.changed() => {}
+                () = self.drafted.notified().then(|()| tokio::time::sleep(DRAFT_LIFETIME)) => {}
                 () = tokio::time::sleep(RETRY_INTERVAL), if !all_ready || !all_whole || !all_deleted => {}
             }
         }

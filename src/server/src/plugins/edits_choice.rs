@@ -6,18 +6,20 @@
 
 use super::binding::BindingChecks;
 use super::layout::layout_of;
-use super::shipped::ShippedBuild;
+use super::shipped::merges_parts;
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::Properties;
+use rejoin_core::names::BucketName;
 use rejoin_edits::Layout;
-use rejoin_sandbox::guest::Admitted;
 use tonic::Status;
 
 impl BindingChecks<'_> {
     /// `stated` is what the request says of `edits`. The resolver of `wanted` has to be ready here.
+    /// A request that describes the whole bucket has no `before` whose choice it could keep.
     pub async fn check_edits_choice(
         &self,
+        bucket: &BucketName,
         before: Option<&Properties>,
         wanted: &Properties,
         stated: Option<bool>,
@@ -42,17 +44,17 @@ impl BindingChecks<'_> {
                 return Ok(());
             }
         }
-        let keep =
-            "If clients never remove anything, confirm that with `--edits=false` (`edits: false`)";
+        let keep = "If clients never remove anything, confirm that with `--edits=false` (`edits = false` in a file or a request)";
         let takes_edits = layout_of(&resolver, true)
             .is_ok_and(|layout| !matches!(layout, Layout::Set | Layout::Keyed(..)));
-        let remedy = match before {
+        let catalog = self.catalog();
+        let remedy = match catalog.bucket(bucket) {
             _ if !takes_edits => {
                 "Edits would prevent that, but need a rule for JSON objects, without `upgrade`"
             }
-            None => "We recommend `--edits` (`edits: true`), which keeps removals",
+            None => "We recommend `--edits` (`edits = true`), which keeps removals",
             Some(_) => {
-                "We recommend a new bucket with `--edits` (`edits: true`), which keeps removals"
+                "We recommend a new bucket with `--edits` (`edits = true`), which keeps removals"
             }
         };
         let name = &resolver.description.name;
@@ -69,18 +71,4 @@ impl BindingChecks<'_> {
             .and_then(|resolver| self.loaded(resolver.digest))
             .is_some_and(|it| merges_parts(&it))
     }
-}
-
-/// Whether it is `shopping-cart`, `json-merge`, or a script whose `merge` is `record`, `each`, `byId` or `union`.
-pub fn merges_parts(resolver: &Admitted) -> bool {
-    let description = &resolver.description;
-    let is_split = matches!(
-        description.layout,
-        Some(Ok(Layout::Record(..)
-            | Layout::Each(_)
-            | Layout::Keyed(..)
-            | Layout::Set))
-    );
-    (is_split && description.script.is_some())
-        || ShippedBuild::by_digest(resolver.digest).is_some_and(ShippedBuild::merges_parts)
 }

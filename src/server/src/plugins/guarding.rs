@@ -13,7 +13,7 @@ use rejoin_sandbox::guest::Admitted;
 impl BindingChecks<'_> {
     /// What the bucket's validator cannot guard, each with its remedy. Runs and compiles no plugin.
     pub fn skipped_checks(&self, bucket: &BucketName, properties: &Properties) -> Vec<String> {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let Some(validator) = properties.validator.as_ref().filter(|_| {
             properties.validator_mode == ValidatorMode::Enforce
                 && catalog.validator_level(properties).sees_writes()
@@ -21,7 +21,7 @@ impl BindingChecks<'_> {
             return Vec::new();
         };
         let mut effective = catalog.restricted(properties);
-        self.node.snapshot().apply_plugin_facts(&mut effective);
+        self.snapshot().apply_plugin_facts(&mut effective);
         let mut gaps = self.setting_gaps(bucket, &effective);
         gaps.extend(self.plugin_gap(bucket, properties));
         if !has_caller_ids(&catalog, properties) {

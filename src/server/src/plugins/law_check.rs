@@ -47,6 +47,10 @@ impl LawCheckRunner {
 
     /// Grades a plugin that was just admitted. Refuses one that is not deterministic, or fails on its own samples.
     pub async fn check_upload(&self, admitted: Admitted) -> Result<LawReport, UploadError> {
+        // A deploy has checked it for its plan.
+        if let Some(report) = self.upload_report(admitted.digest) {
+            return Ok(Arc::unwrap_or_clone(report));
+        }
         let report = self
             .check(move |library| examine_upload(library, &admitted))
             .await?;
@@ -62,8 +66,7 @@ impl LawCheckRunner {
         terms: Terms,
         live: impl FnOnce() -> Result<Vec<LiveSet>, UploadError> + Send + 'static,
     ) -> Result<LawReport, UploadError> {
-        let is_bound = |report: &&Arc<LawReport>| report.digest == terms.resolver.digest;
-        let upload = self.uploads().iter().find(is_bound).cloned();
+        let upload = self.upload_report(terms.resolver.digest);
         self.check(move |library| {
             let live = live()?;
             match upload {
@@ -74,6 +77,11 @@ impl LawCheckRunner {
             }
         })
         .await
+    }
+
+    fn upload_report(&self, digest: Digest) -> Option<Arc<LawReport>> {
+        let uploads = self.uploads();
+        uploads.iter().find(|it| it.digest == digest).cloned()
     }
 
     fn uploads(&self) -> MutexGuard<'_, VecDeque<Arc<LawReport>>> {

@@ -12,12 +12,11 @@ use rejoin_sandbox::guest::Admitted;
 use tonic::Status;
 
 impl BindingChecks<'_> {
-    /// Refuses a resolver that does not suit the bucket. A rollback, like a new bucket, has no `before` whose paths it must keep.
+    /// Refuses a resolver that does not suit the bucket.
     pub async fn adopt_layout(
         &self,
         before: Option<&Properties>,
         wanted: &mut Properties,
-        allows_change: bool,
     ) -> Result<(), Status> {
         let digest = |bucket: &Properties| bucket.policy.resolver().map(|resolver| resolver.digest);
         let refused = |why: String| status::invalid(Reason::BadProperties, why);
@@ -47,41 +46,11 @@ impl BindingChecks<'_> {
                 "nodes of 0.5.0 do not know the rule `whole`; use it when all nodes have been upgraded".to_owned(),
             ));
         }
-        if let Some(kept) = before
-            .filter(|_| !allows_change)
-            .and_then(Properties::layout)
-        {
-            check_change(kept, &layout)
-                .map_err(|why| refused(format!("the new resolver {why}")))?;
-        }
         if let BucketKind::Edits(declared) = &mut wanted.kind {
             *declared = layout.into();
         }
         Ok(())
     }
-}
-
-/// Fails with the reason if a field that `kept` declares is split in another way.
-pub fn check_change(kept: &Layout, layout: &Layout) -> Result<(), String> {
-    kept.changed_path(layout).map_or(Ok(()), |path| Err(format!(
-        "changes how `{path}` is split, which the bucket's present one has declared. A writer who has missed a change of that field would then have to get the document again. To bind it anyway, pass `--allow-layout-change`, write `allow-layout-change = true` in a deploy file, or set `allow_layout_change` in the request"
-    )))
-}
-
-/// For a change of the arrays whose members merge one by one.
-pub(super) fn list_warnings(before: &Properties, after: &Properties) -> Vec<String> {
-    let [old, new] =
-        [before, after].map(|bucket| bucket.layout().map(Layout::lists).unwrap_or_default());
-    let declared = Vec::from_iter(new.difference(&old).cloned()).join(", ");
-    let dropped = Vec::from_iter(old.difference(&new).cloned()).join(", ");
-    let mut warnings = Vec::new();
-    if !declared.is_empty() {
-        warnings.push(format!("the arrays at {declared:.400} now merge by member; where saves have already changed one of them concurrently, all their members show, even one that a save had removed"));
-    }
-    if !dropped.is_empty() {
-        warnings.push(format!("the arrays at {dropped:.400} are single values again, so a stale save can bring a removed member back; activate a rule that declares them"));
-    }
-    warnings
 }
 
 /// The layout that a resolver gives a bucket, or why it does not suit one.

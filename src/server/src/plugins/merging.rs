@@ -54,7 +54,7 @@ impl BindingChecks<'_> {
             MergeRequest::IfLawful
         } else if before.merge_on_put {
             MergeRequest::On
-        } else if self.node.membership.catalog().withholds_merging(before) {
+        } else if self.catalog().withholds_merging(before) {
             MergeRequest::Recheck
         } else {
             MergeRequest::Off(MergeOff::Chosen)
@@ -113,7 +113,7 @@ impl BindingChecks<'_> {
 
     /// Whether the request makes a new binding, and has no override.
     fn must_keep_claims(&self, bucket: &BucketName, wanted: &Properties) -> bool {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let bound = catalog
             .bucket(bucket)
             .and_then(|known| known.policy.resolver());
@@ -127,7 +127,7 @@ impl BindingChecks<'_> {
 
     /// False where a check could only repeat one that the resolver has passed.
     fn may_break_claims(&self, bucket: &BucketName, wanted: &Properties) -> bool {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         wanted.policy.resolver().is_some_and(|resolver| {
             let is_as_uploaded = resolver.params.is_empty() && catalog.bucket(bucket).is_none();
             let has_passed = is_as_uploaded && catalog.upload_finding(resolver).is_none();
@@ -141,7 +141,7 @@ impl BindingChecks<'_> {
         request: MergeRequest,
         properties: &Properties,
     ) -> Result<LawVerdict, Status> {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let resolver = properties.policy.resolver();
         if request == MergeRequest::On
             && let Some((_, incident)) = resolver.and_then(|resolver| catalog.incident_of(resolver))

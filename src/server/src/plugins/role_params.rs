@@ -38,7 +38,7 @@ impl BindingChecks<'_> {
             other.params = changed.params.clone();
             return None;
         }
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let name = |digest| catalog.plugin(digest).map(|facts| &facts.name);
         name(other.digest).filter(|plugin| name(changed.digest) == Some(plugin)).map(|plugin| {
             format!("{plugin} is also the {other_role}, where it keeps other params; change those with `rejoin bucket set --{other_role}-params`")

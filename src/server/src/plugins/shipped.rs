@@ -12,6 +12,8 @@ use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::grade::{Grade, Graded};
 use rejoin_core::metadata::versions::FindError;
 use rejoin_core::names::Digest;
+use rejoin_edits::Layout;
+use rejoin_sandbox::guest::Admitted;
 use std::sync::LazyLock;
 use tonic::Status;
 
@@ -208,6 +210,20 @@ pub fn find(catalog: &Catalog, wanted: &str) -> Result<Digest, Status> {
         (Ok(found), _) | (Err(FindError::Nothing(_)), Some(found)) => Ok(found),
         (Err(error), _) => Err(status::missing(Reason::NoSuchPlugin, error)),
     }
+}
+
+/// Whether it is `shopping-cart`, `json-merge`, or a script whose `merge` is `record`, `each`, `byId` or `union`.
+pub fn merges_parts(resolver: &Admitted) -> bool {
+    let description = &resolver.description;
+    let is_split = matches!(
+        description.layout,
+        Some(Ok(Layout::Record(..)
+            | Layout::Each(_)
+            | Layout::Keyed(..)
+            | Layout::Set))
+    );
+    (is_split && description.script.is_some())
+        || ShippedBuild::by_digest(resolver.digest).is_some_and(ShippedBuild::merges_parts)
 }
 
 /// The name, and the version if there is one.

@@ -106,20 +106,29 @@ pub fn judge(staged: &[(NodeId, Staged)], without: &BTreeSet<NodeId>) -> Result<
     }
 }
 
-/// Every member's result for a plugin with these params and this fuel, by name.
-pub async fn stage_everywhere(host: &PluginHost, binding: &Binding) -> Vec<(NodeId, Staged)> {
+/// Every member's result for a plugin with these params and this fuel, by name. Without one, a member only has to be reachable.
+pub async fn stage_everywhere(
+    host: &PluginHost,
+    binding: Option<&Binding>,
+) -> Vec<(NodeId, Staged)> {
     let node = &host.node;
     let snapshot = node.snapshot();
     let members = snapshot.placement.nodes().iter().cloned();
     let staged = members.map(|member| async move {
         let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
-        let said = match node.peers.reach(&member).await {
-            _ if member == *node.id() => {
-                let rehearsed = host.plugins.rehearse(binding.clone());
-                tokio::time::timeout(limit, rehearsed).await
+        let is_me = member == *node.id();
+        let said = match (node.peers.reach(&member).await, binding) {
+            (None, _) if !is_me => return (member, Staged::Down),
+            (_, None) => Ok(Ok(SampleRun {
+                hash: Digest([0; 32]),
+                calls: 0,
+            })),
+            (Some(channel), Some(binding)) if !is_me => {
+                tokio::time::timeout(limit, stage_at(channel, binding)).await
             }
-            None => return (member, Staged::Down),
-            Some(channel) => tokio::time::timeout(limit, stage_at(channel, binding)).await,
+            (_, Some(binding)) => {
+                tokio::time::timeout(limit, host.plugins.rehearse(binding.clone())).await
+            }
         };
         let said = match said {
             Ok(Ok(rehearsal)) => Staged::Ready(rehearsal),

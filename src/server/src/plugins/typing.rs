@@ -2,8 +2,7 @@
 //!
 //! `binding` runs the law check.
 //!
-//! Invariant: the resolver of a typed bucket defines operations, has the name of the type, and reads the states that the
-//! resolver before it made.
+//! Invariant: the resolver of a typed bucket defines operations, and has the name of the type.
 
 use super::binding::BindingChecks;
 use super::shipped::{SHIPPED, ShippedPlugin, find};
@@ -12,8 +11,7 @@ use crate::status;
 use rejoin_core::bucket::{Binding, Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::names::{BucketName, Digest};
-use rejoin_wire::bucket::PropertiesDecodeError;
+use rejoin_core::names::Digest;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
 
@@ -25,7 +23,7 @@ impl BindingChecks<'_> {
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub fn name_to_digest(&self, binding: Option<&mut proto::Binding>) -> Result<(), Status> {
         if let Some(binding) = binding.filter(|binding| is_reference(&binding.plugin)) {
-            binding.plugin = find(&self.node.membership.catalog(), &binding.plugin)?.to_string();
+            binding.plugin = find(&self.catalog(), &binding.plugin)?.to_string();
         }
         Ok(())
     }
@@ -42,7 +40,7 @@ impl BindingChecks<'_> {
             let error = "a bucket with a type merges by that type; omit the policy";
             return Err(status::invalid(Reason::BadProperties, error));
         }
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let resolver = asked.resolver.get_or_insert_default();
         let given = Digest::parse(&resolver.plugin);
         // A backup or a description has both the type's name and the digest of one of its versions.
@@ -60,14 +58,25 @@ impl BindingChecks<'_> {
     }
 
     /// Makes a resolver that also exports `validate` the validator of a new bucket that names no other.
+    /// It keeps its params and fuel, unless the request has others for the validator.
     pub fn bind_own_validator(&self, asked: &mut proto::Properties) {
         if let Some(resolver) = &asked.resolver
             && let Some(digest) = Digest::parse(&resolver.plugin)
-            && asked.validator.is_none()
+            && asked
+                .validator
+                .as_ref()
+                .is_none_or(|it| it.plugin.is_empty())
             && !self.is_restored
             && self.validates(digest)
         {
-            asked.validator = Some(resolver.clone());
+            let validator = asked.validator.get_or_insert_default();
+            validator.plugin.clone_from(&resolver.plugin);
+            if validator.params.is_empty() {
+                validator.params = resolver.params.clone();
+            }
+            if validator.fuel == 0 {
+                validator.fuel = resolver.fuel;
+            }
         }
     }
 
@@ -83,8 +92,8 @@ impl BindingChecks<'_> {
         }
     }
 
-    pub(super) fn validates(&self, digest: Digest) -> bool {
-        let catalog = self.node.membership.catalog();
+    pub fn validates(&self, digest: Digest) -> bool {
+        let catalog = self.catalog();
         catalog
             .plugin(digest)
             .is_some_and(|facts| facts.is_validator)
@@ -107,56 +116,24 @@ impl BindingChecks<'_> {
         Err(status::invalid(Reason::WrongRole, error))
     }
 
-    /// Checks that an edit leaves the bucket's type as it is, and its states readable. The plugins have to be ready.
-    pub async fn check_same_type(
-        &self,
-        bucket: &BucketName,
-        before: &Properties,
-        wanted: &Properties,
-    ) -> Result<(), Status> {
-        if before.data_type() != wanted.data_type() {
-            return Err(status::of_properties(PropertiesDecodeError::TypeIsFixed));
-        }
-        if before.validator != wanted.validator {
-            self.check_validator(wanted)?;
-        }
-        let (Some(data_type), Some(old), Some(new)) = (
-            before.data_type(),
-            before.policy.resolver(),
-            wanted.policy.resolver(),
-        ) else {
+    /// Refuses a new resolver that is no version of the bucket's type.
+    pub fn check_same_type(&self, wanted: &Properties) -> Result<(), Status> {
+        let Some((data_type, resolver)) = wanted.data_type().zip(wanted.policy.resolver()) else {
             return Ok(());
         };
-        if old.digest == new.digest && old.params == new.params {
+        let name = &data_type.name;
+        if type_name(&self.catalog(), resolver.digest).as_ref() == Some(name) {
             return Ok(());
         }
-        self.check_type(wanted)?;
-        let name = &data_type.name;
-        if type_name(&self.node.membership.catalog(), new.digest).as_ref() != Some(name) {
-            let error = format!(
-                "the bucket has the type `{name}`, so only another version of that plugin can be its resolver"
-            );
-            return Err(status::invalid(Reason::BadProperties, error));
-        }
-        match self.unreadable_state(bucket, old, new, false).await? {
-            None => Ok(()),
-            Some(why) => {
-                let remedy = if self.plugins.is_script(new.digest) {
-                    "export `upgrade(state)` from it, to convert them"
-                } else {
-                    "add an upcaster to it"
-                };
-                let error = format!(
-                    "this version of `{name}` cannot read the states of the active one ({why}); {remedy}, or use a new bucket"
-                );
-                Err(status::invalid(Reason::BadProperties, error))
-            }
-        }
+        let error = format!(
+            "the bucket has the type `{name}`, so only another version of that plugin can be its resolver"
+        );
+        Err(status::invalid(Reason::BadProperties, error))
     }
 
     /// Refuses a validator for a typed bucket if it could not do its job there. The plugins have to be ready.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    pub(super) fn check_validator(&self, properties: &Properties) -> Result<(), Status> {
+    pub fn check_validator(&self, properties: &Properties) -> Result<(), Status> {
         let Some((data_type, validator)) =
             properties.data_type().zip(properties.validator.as_ref())
         else {
@@ -190,7 +167,7 @@ impl BindingChecks<'_> {
 
     /// An uploaded plugin wins only if it is a type: a plain resolver may well be called `max` or `counter`.
     async fn find_type(&self, wanted: &str) -> Result<Digest, Status> {
-        let catalog = self.node.membership.catalog();
+        let catalog = self.catalog();
         let found = find(&catalog, wanted);
         let Some(shipped) =
             ShippedPlugin::by_type(wanted).map(|plugin| plugin.version_in(&catalog, wanted))

@@ -7,6 +7,7 @@
 
 use super::keys_first::KeysFirstLayer;
 use super::peer_service::PeerService;
+use super::plugin_service::PluginsService;
 use super::serving::Listener;
 use super::{Services, health};
 use crate::admission::acceptor::Acceptor;
@@ -23,7 +24,6 @@ use crate::kv::pipeline::PipelineService;
 use crate::node::Node;
 use crate::ops::backups::BackupsService;
 use crate::ops::cluster::ClusterService;
-use crate::plugins::service::PluginsService;
 use rejoin_core::limits::edits::SAVE_BYTES_MAX;
 use rejoin_core::limits::pipeline::PIPELINE_MESSAGE_BYTES_MAX;
 use rejoin_core::limits::transport::{

@@ -13,6 +13,7 @@ mod keys_first;
 pub mod listeners;
 pub mod monitoring;
 mod peer_service;
+mod plugin_service;
 pub mod secrets;
 mod serving;
 
@@ -21,6 +22,7 @@ use crate::admission::budget::ListenerBudgets;
 use crate::admission::large_saves::LargeSaves;
 use crate::admission::slots::ListenerSlots;
 use crate::buckets::rivals;
+use crate::buckets::upgrader::PluginUpgrader;
 use crate::config::Config;
 use crate::config::StorageEngine;
 use crate::conflicts::claims::Claims;
@@ -44,7 +46,6 @@ use crate::plugins::host::PluginHost;
 use crate::plugins::loading;
 use crate::plugins::monitor::LawMonitor;
 use crate::plugins::shadow::Shadows;
-use crate::plugins::upgrader::PluginUpgrader;
 use crate::runtime::clock::Clock;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{INBOX_MAX, Input, ShardProgress};
@@ -228,6 +229,7 @@ impl Services {
             plugins: Opaque::new(plugins),
             guests: Opaque::new(bootstrap.guests),
             shadows,
+            is_trial: false,
         });
         let services = Arc::new(Self {
             streams: peer_context(&node),

@@ -511,12 +511,14 @@ class UpdateBucketRequest(_message.Message):
     PROPERTIES_FIELD_NUMBER: _builtins.int
     UPDATE_MASK_FIELD_NUMBER: _builtins.int
     ALLOW_UNLAWFUL_FIELD_NUMBER: _builtins.int
-    ALLOW_LAYOUT_CHANGE_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     allow_unlawful: _builtins.bool
     """As in CreateBucketRequest."""
-    allow_layout_change: _builtins.bool
-    """In a bucket that merges edits: binds a resolver although it splits a declared field in another way."""
+    accept: _builtins.bool
+    """Goes on although stored keys would show something else, or could not be saved. Otherwise that fails with `FINDINGS`. See
+    docs/reference/deploy-file.md#findings.
+    """
     @_builtins.property
     def properties(self) -> Global___Properties:
         """The new values of the fields that the mask names."""
@@ -536,11 +538,11 @@ class UpdateBucketRequest(_message.Message):
         properties: Global___Properties | None = ...,
         update_mask: _field_mask_pb2.FieldMask | None = ...,
         allow_unlawful: _builtins.bool = ...,
-        allow_layout_change: _builtins.bool = ...,
+        accept: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_layout_change", b"allow_layout_change", "allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept", b"accept", "allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -582,6 +584,370 @@ class UpdateBucketResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UpdateBucketResponse: _TypeAlias = UpdateBucketResponse  # noqa: Y015
+
+@_typing.final
+class WantedBucket(_message.Message):
+    """What a bucket is to become."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROPERTIES_FIELD_NUMBER: _builtins.int
+    UPDATE_MASK_FIELD_NUMBER: _builtins.int
+    RULES_FIELD_NUMBER: _builtins.int
+    ALLOW_UNLAWFUL_FIELD_NUMBER: _builtins.int
+    WITHOUT_FIELD_NUMBER: _builtins.int
+    rules: _builtins.str
+    """Without a mask: a plugin that takes each of its roles that `properties` leave open."""
+    allow_unlawful: _builtins.bool
+    """As in CreateBucketRequest."""
+    @_builtins.property
+    def properties(self) -> Global___Properties:
+        """A plugin, also that of `type`, may be named by one of the request's files."""
+
+    @_builtins.property
+    def update_mask(self) -> _field_mask_pb2.FieldMask:
+        """As in UpdateBucketRequest. Without it, every property that is not set gets the value that a new bucket would have, and a missing
+        bucket is created.
+        """
+
+    @_builtins.property
+    def without(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Members that need not have the new rules yet, because they are down."""
+
+    def __init__(
+        self,
+        *,
+        properties: Global___Properties | None = ...,
+        update_mask: _field_mask_pb2.FieldMask | None = ...,
+        rules: _builtins.str = ...,
+        allow_unlawful: _builtins.bool = ...,
+        without: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["properties", b"properties", "update_mask", b"update_mask"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_unlawful", b"allow_unlawful", "properties", b"properties", "rules", b"rules", "update_mask", b"update_mask", "without", b"without"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WantedBucket: _TypeAlias = WantedBucket  # noqa: Y015
+
+@_typing.final
+class BucketPlanRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_FIELD_NUMBER: _builtins.int
+    FILE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def start(self) -> Global___BucketPlanStart: ...
+    @_builtins.property
+    def file(self) -> Global___RuleFile: ...
+    def __init__(
+        self,
+        *,
+        start: Global___BucketPlanStart | None = ...,
+        file: Global___RuleFile | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["file", b"file", "part", b"part", "start", b"start"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["file", b"file", "part", b"part", "start", b"start"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_part: _TypeAlias = _typing.Literal["start", "file"]  # noqa: Y015
+    _WhichOneofArgType_part: _TypeAlias = _typing.Literal["part", b"part"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_part) -> _WhichOneofReturnType_part | None: ...
+
+Global___BucketPlanRequest: _TypeAlias = BucketPlanRequest  # noqa: Y015
+
+@_typing.final
+class BucketPlanStart(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    WANTED_FIELD_NUMBER: _builtins.int
+    KEYS_MAX_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    keys_max: _builtins.int
+    """The most stored keys to try; none: all."""
+    @_builtins.property
+    def wanted(self) -> Global___WantedBucket: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        wanted: Global___WantedBucket | None = ...,
+        keys_max: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_keys_max", b"_keys_max", "keys_max", b"keys_max", "wanted", b"wanted"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_keys_max", b"_keys_max", "bucket", b"bucket", "keys_max", b"keys_max", "wanted", b"wanted"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__keys_max: _TypeAlias = _typing.Literal["keys_max"]  # noqa: Y015
+    _WhichOneofArgType__keys_max: _TypeAlias = _typing.Literal["_keys_max", b"_keys_max"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keys_max) -> _WhichOneofReturnType__keys_max | None: ...
+
+Global___BucketPlanStart: _TypeAlias = BucketPlanStart  # noqa: Y015
+
+@_typing.final
+class RuleFile(_message.Message):
+    """A script or a compiled plugin, which the cluster need not have. A request has at most three."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    CHUNK_FIELD_NUMBER: _builtins.int
+    REPACK_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Such as `rules/orders.js`. A script means the version of the plugin `orders` that has this source, or else its next version."""
+    chunk: _builtins.bytes
+    """At most 1 MiB. The next message continues the file if it has the same name."""
+    repack: _builtins.bool
+    """Only a version with this node's JavaScript engine counts."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        chunk: _builtins.bytes = ...,
+        repack: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "name", b"name", "repack", b"repack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RuleFile: _TypeAlias = RuleFile  # noqa: Y015
+
+@_typing.final
+class BucketPlanProgress(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEYS_TRIED_FIELD_NUMBER: _builtins.int
+    KEYS_EXPECTED_FIELD_NUMBER: _builtins.int
+    PLAN_FIELD_NUMBER: _builtins.int
+    keys_tried: _builtins.int
+    keys_expected: _builtins.int
+    """An estimate of how many will be tried; 0 until the trial begins."""
+    @_builtins.property
+    def plan(self) -> Global___BucketPlan: ...
+    def __init__(
+        self,
+        *,
+        keys_tried: _builtins.int = ...,
+        keys_expected: _builtins.int = ...,
+        plan: Global___BucketPlan | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["plan", b"plan"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keys_expected", b"keys_expected", "keys_tried", b"keys_tried", "plan", b"plan"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BucketPlanProgress: _TypeAlias = BucketPlanProgress  # noqa: Y015
+
+@_typing.final
+class BucketPlan(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NewFilesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ID_FIELD_NUMBER: _builtins.int
+    BEFORE_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    WANTED_FIELD_NUMBER: _builtins.int
+    NEW_FILES_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    KEYS_TRIED_FIELD_NUMBER: _builtins.int
+    HAS_TRIED_ALL_FIELD_NUMBER: _builtins.int
+    NODES_TOTAL_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """Names the bucket's state before and after. Empty: nothing would change."""
+    keys_tried: _builtins.int
+    """None: the change concerns no stored key."""
+    has_tried_all: _builtins.bool
+    """The bucket has no other keys."""
+    nodes_total: _builtins.int
+    @_builtins.property
+    def before(self) -> Global___Bucket:
+        """None: the bucket would be created."""
+
+    @_builtins.property
+    def after(self) -> Global___Bucket: ...
+    @_builtins.property
+    def wanted(self) -> Global___WantedBucket:
+        """As it was asked for, with digests instead of files."""
+
+    @_builtins.property
+    def new_files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The digest of each file that has to be pushed, by its name."""
+
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedCompositeFieldContainer[Global___Finding]: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in CreateBucketResponse."""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        before: Global___Bucket | None = ...,
+        after: Global___Bucket | None = ...,
+        wanted: Global___WantedBucket | None = ...,
+        new_files: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        findings: _abc.Iterable[Global___Finding] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+        keys_tried: _builtins.int | None = ...,
+        has_tried_all: _builtins.bool = ...,
+        nodes_total: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_keys_tried", b"_keys_tried", "after", b"after", "before", b"before", "keys_tried", b"keys_tried", "wanted", b"wanted"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_keys_tried", b"_keys_tried", "after", b"after", "before", b"before", "findings", b"findings", "has_tried_all", b"has_tried_all", "id", b"id", "keys_tried", b"keys_tried", "new_files", b"new_files", "nodes_total", b"nodes_total", "wanted", b"wanted", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__keys_tried: _TypeAlias = _typing.Literal["keys_tried"]  # noqa: Y015
+    _WhichOneofArgType__keys_tried: _TypeAlias = _typing.Literal["_keys_tried", b"_keys_tried"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keys_tried) -> _WhichOneofReturnType__keys_tried | None: ...
+
+Global___BucketPlan: _TypeAlias = BucketPlan  # noqa: Y015
+
+@_typing.final
+class Finding(_message.Message):
+    """Something that speaks against a change."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    EXAMPLES_FIELD_NUMBER: _builtins.int
+    STOPS_COMMANDS_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """One of those in docs/reference/deploy-file.md#findings, such as `shown` or `refused`."""
+    message: _builtins.str
+    """For people."""
+    stops_commands: _builtins.bool
+    """`Update` and `Plugins.Activate` fail at such a finding. At the others they only warn."""
+    @_builtins.property
+    def examples(self) -> _containers.RepeatedCompositeFieldContainer[Global___FindingExample]:
+        """A few of the keys that it concerns. Only for a caller with the role `read`."""
+
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        message: _builtins.str = ...,
+        examples: _abc.Iterable[Global___FindingExample] | None = ...,
+        stops_commands: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["examples", b"examples", "kind", b"kind", "message", b"message", "stops_commands", b"stops_commands"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Finding: _TypeAlias = Finding  # noqa: Y015
+
+@_typing.final
+class FindingExample(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    DETAIL_FIELD_NUMBER: _builtins.int
+    key: _builtins.bytes
+    detail: _builtins.str
+    """For people: the value before and after, or the reason for a refusal."""
+    def __init__(
+        self,
+        *,
+        key: _builtins.bytes = ...,
+        detail: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["detail", b"detail", "key", b"key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindingExample: _TypeAlias = FindingExample  # noqa: Y015
+
+@_typing.final
+class ApplyPlanRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    WANTED_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    id: _builtins.str
+    """Both as the plan has them."""
+    dry_run: _builtins.bool
+    """Have all members test the new rules, and change nothing."""
+    @_builtins.property
+    def wanted(self) -> Global___WantedBucket: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        id: _builtins.str = ...,
+        wanted: Global___WantedBucket | None = ...,
+        dry_run: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["wanted", b"wanted"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "dry_run", b"dry_run", "id", b"id", "wanted", b"wanted"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ApplyPlanRequest: _TypeAlias = ApplyPlanRequest  # noqa: Y015
+
+@_typing.final
+class ApplyPlanResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    NODES_REACHED_FIELD_NUMBER: _builtins.int
+    NODES_TOTAL_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    nodes_reached: _builtins.int
+    """As in CreateBucketResponse."""
+    nodes_total: _builtins.int
+    @_builtins.property
+    def bucket(self) -> Global___Bucket: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        bucket: Global___Bucket | None = ...,
+        nodes_reached: _builtins.int = ...,
+        nodes_total: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "nodes_reached", b"nodes_reached", "nodes_total", b"nodes_total", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ApplyPlanResponse: _TypeAlias = ApplyPlanResponse  # noqa: Y015
 
 @_typing.final
 class Bucket(_message.Message):
@@ -848,9 +1214,12 @@ class PastBinding(_message.Message):
     RESOLVER_FIELD_NUMBER: _builtins.int
     VALIDATOR_FIELD_NUMBER: _builtins.int
     MERGE_ON_PUT_FIELD_NUMBER: _builtins.int
+    IS_ROLLED_BACK_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     policy: Global___Policy.ValueType
     merge_on_put: _builtins.bool
+    is_rolled_back: _builtins.bool
+    """A rollback has ended this epoch."""
     @_builtins.property
     def resolver(self) -> Global___Binding: ...
     @_builtins.property
@@ -863,10 +1232,11 @@ class PastBinding(_message.Message):
         resolver: Global___Binding | None = ...,
         validator: Global___Binding | None = ...,
         merge_on_put: _builtins.bool = ...,
+        is_rolled_back: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["resolver", b"resolver", "validator", b"validator"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "merge_on_put", b"merge_on_put", "policy", b"policy", "resolver", b"resolver", "validator", b"validator"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "is_rolled_back", b"is_rolled_back", "merge_on_put", b"merge_on_put", "policy", b"policy", "resolver", b"resolver", "validator", b"validator"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -24,6 +24,16 @@ class BucketsStub(object):
                 request_serializer=rejoin_dot_v1_dot_buckets__pb2.UpdateBucketRequest.SerializeToString,
                 response_deserializer=rejoin_dot_v1_dot_buckets__pb2.UpdateBucketResponse.FromString,
                 )
+        self.Plan = channel.stream_stream(
+                '/rejoin.v1.Buckets/Plan',
+                request_serializer=rejoin_dot_v1_dot_buckets__pb2.BucketPlanRequest.SerializeToString,
+                response_deserializer=rejoin_dot_v1_dot_buckets__pb2.BucketPlanProgress.FromString,
+                )
+        self.ApplyPlan = channel.unary_unary(
+                '/rejoin.v1.Buckets/ApplyPlan',
+                request_serializer=rejoin_dot_v1_dot_buckets__pb2.ApplyPlanRequest.SerializeToString,
+                response_deserializer=rejoin_dot_v1_dot_buckets__pb2.ApplyPlanResponse.FromString,
+                )
         self.Describe = channel.unary_unary(
                 '/rejoin.v1.Buckets/Describe',
                 request_serializer=rejoin_dot_v1_dot_buckets__pb2.DescribeBucketRequest.SerializeToString,
@@ -64,6 +74,24 @@ class BucketsServicer(object):
     def Update(self, request, context):
         """Sets the properties that the request names, and leaves all others as they are. ABORTED (`OVERTAKEN`) if another edit
         of the bucket came between.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Plan(self, request_iterator, context):
+        """Works out what a bucket would become, and tries that on its stored keys. Changes nothing. The first message has `start`, and
+        the others have the files that it names. Progress comes every half second, and the last message has the plan.
+
+        Needs any role in the bucket, and the role `plugin` if a plugin has to run.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ApplyPlan(self, request, context):
+        """Carries out a plan, whatever its findings. Push its new files first. ABORTED (`OVERTAKEN`) if the bucket has changed since, or
+        would become something else. A plan that does more than bind plugins needs an administrator.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -115,6 +143,16 @@ def add_BucketsServicer_to_server(servicer, server):
                     servicer.Update,
                     request_deserializer=rejoin_dot_v1_dot_buckets__pb2.UpdateBucketRequest.FromString,
                     response_serializer=rejoin_dot_v1_dot_buckets__pb2.UpdateBucketResponse.SerializeToString,
+            ),
+            'Plan': grpc.stream_stream_rpc_method_handler(
+                    servicer.Plan,
+                    request_deserializer=rejoin_dot_v1_dot_buckets__pb2.BucketPlanRequest.FromString,
+                    response_serializer=rejoin_dot_v1_dot_buckets__pb2.BucketPlanProgress.SerializeToString,
+            ),
+            'ApplyPlan': grpc.unary_unary_rpc_method_handler(
+                    servicer.ApplyPlan,
+                    request_deserializer=rejoin_dot_v1_dot_buckets__pb2.ApplyPlanRequest.FromString,
+                    response_serializer=rejoin_dot_v1_dot_buckets__pb2.ApplyPlanResponse.SerializeToString,
             ),
             'Describe': grpc.unary_unary_rpc_method_handler(
                     servicer.Describe,
@@ -182,6 +220,40 @@ class Buckets(object):
         return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Buckets/Update',
             rejoin_dot_v1_dot_buckets__pb2.UpdateBucketRequest.SerializeToString,
             rejoin_dot_v1_dot_buckets__pb2.UpdateBucketResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Plan(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(request_iterator, target, '/rejoin.v1.Buckets/Plan',
+            rejoin_dot_v1_dot_buckets__pb2.BucketPlanRequest.SerializeToString,
+            rejoin_dot_v1_dot_buckets__pb2.BucketPlanProgress.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def ApplyPlan(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/rejoin.v1.Buckets/ApplyPlan',
+            rejoin_dot_v1_dot_buckets__pb2.ApplyPlanRequest.SerializeToString,
+            rejoin_dot_v1_dot_buckets__pb2.ApplyPlanResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -37,6 +37,16 @@ class BucketsStub:
     """Sets the properties that the request names, and leaves all others as they are. ABORTED (`OVERTAKEN`) if another edit
     of the bucket came between.
     """
+    Plan: _grpc.StreamStreamMultiCallable[_buckets_pb2.BucketPlanRequest, _buckets_pb2.BucketPlanProgress]
+    """Works out what a bucket would become, and tries that on its stored keys. Changes nothing. The first message has `start`, and
+    the others have the files that it names. Progress comes every half second, and the last message has the plan.
+
+    Needs any role in the bucket, and the role `plugin` if a plugin has to run.
+    """
+    ApplyPlan: _grpc.UnaryUnaryMultiCallable[_buckets_pb2.ApplyPlanRequest, _buckets_pb2.ApplyPlanResponse]
+    """Carries out a plan, whatever its findings. Push its new files first. ABORTED (`OVERTAKEN`) if the bucket has changed since, or
+    would become something else. A plan that does more than bind plugins needs an administrator.
+    """
     Describe: _grpc.UnaryUnaryMultiCallable[_buckets_pb2.DescribeBucketRequest, _buckets_pb2.DescribeBucketResponse]
     List: _grpc.UnaryUnaryMultiCallable[_buckets_pb2.ListBucketsRequest, _buckets_pb2.ListBucketsResponse]
     Remove: _grpc.UnaryUnaryMultiCallable[_buckets_pb2.RemoveBucketRequest, _buckets_pb2.RemoveBucketResponse]
@@ -56,6 +66,16 @@ class BucketsAsyncStub(BucketsStub):
     Update: _aio.UnaryUnaryMultiCallable[_buckets_pb2.UpdateBucketRequest, _buckets_pb2.UpdateBucketResponse]  # type: ignore[assignment]
     """Sets the properties that the request names, and leaves all others as they are. ABORTED (`OVERTAKEN`) if another edit
     of the bucket came between.
+    """
+    Plan: _aio.StreamStreamMultiCallable[_buckets_pb2.BucketPlanRequest, _buckets_pb2.BucketPlanProgress]  # type: ignore[assignment]
+    """Works out what a bucket would become, and tries that on its stored keys. Changes nothing. The first message has `start`, and
+    the others have the files that it names. Progress comes every half second, and the last message has the plan.
+
+    Needs any role in the bucket, and the role `plugin` if a plugin has to run.
+    """
+    ApplyPlan: _aio.UnaryUnaryMultiCallable[_buckets_pb2.ApplyPlanRequest, _buckets_pb2.ApplyPlanResponse]  # type: ignore[assignment]
+    """Carries out a plan, whatever its findings. Push its new files first. ABORTED (`OVERTAKEN`) if the bucket has changed since, or
+    would become something else. A plan that does more than bind plugins needs an administrator.
     """
     Describe: _aio.UnaryUnaryMultiCallable[_buckets_pb2.DescribeBucketRequest, _buckets_pb2.DescribeBucketResponse]  # type: ignore[assignment]
     List: _aio.UnaryUnaryMultiCallable[_buckets_pb2.ListBucketsRequest, _buckets_pb2.ListBucketsResponse]  # type: ignore[assignment]
@@ -85,6 +105,28 @@ class BucketsServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_buckets_pb2.UpdateBucketResponse, _abc.Awaitable[_buckets_pb2.UpdateBucketResponse]]:
         """Sets the properties that the request names, and leaves all others as they are. ABORTED (`OVERTAKEN`) if another edit
         of the bucket came between.
+        """
+
+    @_abc_1.abstractmethod
+    def Plan(
+        self,
+        request_iterator: _MaybeAsyncIterator[_buckets_pb2.BucketPlanRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_buckets_pb2.BucketPlanProgress], _abc.AsyncIterator[_buckets_pb2.BucketPlanProgress]]:
+        """Works out what a bucket would become, and tries that on its stored keys. Changes nothing. The first message has `start`, and
+        the others have the files that it names. Progress comes every half second, and the last message has the plan.
+
+        Needs any role in the bucket, and the role `plugin` if a plugin has to run.
+        """
+
+    @_abc_1.abstractmethod
+    def ApplyPlan(
+        self,
+        request: _buckets_pb2.ApplyPlanRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_buckets_pb2.ApplyPlanResponse, _abc.Awaitable[_buckets_pb2.ApplyPlanResponse]]:
+        """Carries out a plan, whatever its findings. Push its new files first. ABORTED (`OVERTAKEN`) if the bucket has changed since, or
+        would become something else. A plan that does more than bind plugins needs an administrator.
         """
 
     @_abc_1.abstractmethod

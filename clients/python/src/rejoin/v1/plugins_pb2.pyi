@@ -792,7 +792,7 @@ class ActivateRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     ALLOW_UNLAWFUL_FIELD_NUMBER: _builtins.int
     EDITS_FIELD_NUMBER: _builtins.int
-    ALLOW_LAYOUT_CHANGE_FIELD_NUMBER: _builtins.int
+    ACCEPT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     plugin: _builtins.str
     """`name@version`, a name for its newest version, the digest, or at least 6 digits of it that no other begins with."""
@@ -809,7 +809,7 @@ class ActivateRequest(_message.Message):
     """As in CreateBucketRequest."""
     edits: _builtins.bool
     """Must be the bucket's own setting. A bucket without edits needs it for its first resolver that could undo removals; see `Properties`."""
-    allow_layout_change: _builtins.bool
+    accept: _builtins.bool
     """As in UpdateBucketRequest."""
     @_builtins.property
     def without(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -828,11 +828,11 @@ class ActivateRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         allow_unlawful: _builtins.bool = ...,
         edits: _builtins.bool | None = ...,
-        allow_layout_change: _builtins.bool = ...,
+        accept: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_edits", b"_edits", "_merge_on_put", b"_merge_on_put", "_params", b"_params", "edits", b"edits", "merge_on_put", b"merge_on_put", "params", b"params"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_edits", b"_edits", "_merge_on_put", b"_merge_on_put", "_params", b"_params", "allow_layout_change", b"allow_layout_change", "allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "dry_run", b"dry_run", "edits", b"edits", "fuel", b"fuel", "merge_on_put", b"merge_on_put", "params", b"params", "plugin", b"plugin", "role", b"role", "without", b"without"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_edits", b"_edits", "_merge_on_put", b"_merge_on_put", "_params", b"_params", "accept", b"accept", "allow_unlawful", b"allow_unlawful", "bucket", b"bucket", "dry_run", b"dry_run", "edits", b"edits", "fuel", b"fuel", "merge_on_put", b"merge_on_put", "params", b"params", "plugin", b"plugin", "role", b"role", "without", b"without"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__edits: _TypeAlias = _typing.Literal["edits"]  # noqa: Y015
     _WhichOneofArgType__edits: _TypeAlias = _typing.Literal["_edits", b"_edits"]  # noqa: Y015

@@ -12,6 +12,7 @@ pub mod sampler;
 use crate::runtime::clock::Clock;
 use meter::{Measured, Meter};
 use plugin_log::PluginLog;
+use rejoin_core::limits::versions::TRIALS_MAX;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, Sender};
@@ -22,7 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 const LOST_ANCESTOR: &str = "the bucket no longer has the value that these were made from, so a merge could undo a removal; merge them yourself and put with this context, or use a bucket with `--edits`";
 
@@ -36,8 +37,8 @@ pub struct Guests {
     meter: Mutex<Meter>,
     /// Likewise.
     journal: Mutex<PluginLog>,
-    /// The lock that allows one dry run at a time on this node.
-    pub dry_run: Arc<tokio::sync::Mutex<()>>,
+    /// Permits for trials and dry runs.
+    pub trials: Semaphore,
     /// The lock that allows one replay at a time.
     pub replay: Arc<tokio::sync::Mutex<()>>,
 }
@@ -56,7 +57,7 @@ impl Guests {
             clock,
             meter: Mutex::default(),
             journal: Mutex::default(),
-            dry_run: Arc::default(),
+            trials: Semaphore::new(TRIALS_MAX),
             replay: Arc::default(),
         }
     }
@@ -65,14 +66,9 @@ impl Guests {
     pub async fn ask(&self, sender: Option<Sender>, question: Question, timeout_ms: u64) -> Answer {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
         self.await_plugin(question.binding.digest, timeout_ms).await;
-        // Not in the sandbox, because the audit of another node's merge has to get the plugin's own answer.
-        if question.has_lost_ancestor() && self.workers.takes_ancestor(question.binding.digest) {
+        if let Some(answer) = self.without_ancestor(&question) {
             self.sampler.merges_without_ancestor.fetch_add(1, Relaxed);
-            let resolution = Resolution::KeepSiblings(LOST_ANCESTOR.to_owned());
-            return Answer::Resolved {
-                resolution,
-                fuel: 0,
-            };
+            return answer;
         }
         let (tenant, role) = (Tenant::of(&question), role(&question));
         let key = question.key.clone();
@@ -85,6 +81,16 @@ impl Guests {
         }
         self.sampler.on_answer(key, audited, &report.answer);
         report.answer
+    }
+
+    /// Not in the sandbox, because the audit of another node's merge has to get the plugin's own answer.
+    pub(super) fn without_ancestor(&self, question: &Question) -> Option<Answer> {
+        let is_lost =
+            question.has_lost_ancestor() && self.workers.takes_ancestor(question.binding.digest);
+        is_lost.then(|| Answer::Resolved {
+            resolution: Resolution::KeepSiblings(LOST_ANCESTOR.to_owned()),
+            fuel: 0,
+        })
     }
 
     /// Waits while the plugin is fetched or compiled. The last quarter of the time is left for the call, or for saying why it fails.

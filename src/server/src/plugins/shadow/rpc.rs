@@ -89,7 +89,8 @@ async fn tried(
     let checked = as_if.check();
     checked.map_err(|error| status::invalid(Reason::BadProperties, error))?;
     let checks = host.checks();
-    checks.check(&as_if).await?;
+    checks.check_binding("resolver", &binding).await?;
+    checks.check_type(&as_if)?;
     Ok(Shadow { binding, percent })
 }
 

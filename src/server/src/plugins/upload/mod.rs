@@ -5,14 +5,14 @@
 //!
 //! Invariant: at most `UPLOADS_MAX` are under way, and each ends.
 
+pub mod drafts;
 mod repack;
 pub(crate) mod rpc;
 mod script;
 
 use super::distribution::{Plugins, PushError};
-use super::shipped::ShippedPlugin;
+use super::shipped::{ShippedPlugin, merges_parts};
 use crate::peers::client::client;
-use crate::plugins::edits_choice::merges_parts;
 use bytes::Bytes;
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
@@ -250,11 +250,10 @@ impl Plugins {
             self.forget(digest).await?;
         }
         let report = graded?;
-        let mut facts = facts(admitted, report.as_ref());
-        if let Some(shipped) = shipped {
-            facts.graded = shipped.graded();
-            facts.fuel = admitted.description.limits.fuel.unwrap_or(shipped.fuel());
-        }
+        let facts = match shipped {
+            Some(shipped) => shipped_facts(admitted, shipped),
+            None => facts(admitted, report.as_ref()),
+        };
         {
             let _naming = self.naming.lock().await;
             // Another push may have taken the name during the check.
@@ -363,5 +362,13 @@ fn facts(admitted: &Admitted, report: Option<&LawReport>) -> PluginFacts {
             .unwrap_or_else(|| report.map_or(FUEL_DEFAULT, LawReport::fuel_granted)),
         is_editor: admitted.is_editor,
         sight: admitted.description.sight,
+    }
+}
+
+fn shipped_facts(admitted: &Admitted, shipped: &ShippedPlugin) -> PluginFacts {
+    PluginFacts {
+        graded: shipped.graded(),
+        fuel: admitted.description.limits.fuel.unwrap_or(shipped.fuel()),
+        ..facts(admitted, None)
     }
 }

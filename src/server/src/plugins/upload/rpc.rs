@@ -31,7 +31,7 @@ use tonic::{Request, Status, Streaming};
 /// How long a client may take between two chunks.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long all chunks may take together: an upload holds one of few permits meanwhile.
-const RECEIVE_TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const RECEIVE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long `Push` waits for the result after the plugin has arrived; clients of `Upload` get progress reports instead.
 const PUSH_PATIENCE: Duration = Duration::from_secs(50);
 /// How often `Upload` reports progress.
@@ -232,13 +232,17 @@ async fn receive_parts(
     Ok((start, bytes))
 }
 
-async fn next(parts: &mut Streaming<proto::PushRequest>) -> Result<Option<Part>, Status> {
-    let waited = timeout(CHUNK_TIMEOUT, parts.message()).await;
-    let Ok(message) = waited else {
+/// The next message of a client that sends a file.
+pub(crate) async fn next_message<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
+    let Ok(message) = timeout(CHUNK_TIMEOUT, messages.message()).await else {
         let error = "the upload stalled for 10 s, and nothing was stored; push again";
         return Err(status::expired(error, Some(Outcome::NotStored)));
     };
-    match message.map_err(|bare| status::of_bare(&bare).unwrap_or(bare))? {
+    message.map_err(|bare| status::of_bare(&bare).unwrap_or(bare))
+}
+
+async fn next(parts: &mut Streaming<proto::PushRequest>) -> Result<Option<Part>, Status> {
+    match next_message(parts).await? {
         None => Ok(None),
         Some(proto::PushRequest { part: Some(part) }) => Ok(Some(part)),
         Some(_) => Err(status::invalid(

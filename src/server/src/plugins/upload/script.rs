@@ -23,7 +23,11 @@ impl Plugins {
     ) -> Result<Accepted, PushError> {
         let script = Script::new(file, source)?;
         let _versioning = self.versioning.lock().await;
-        let bytes = match self.newest_if_unchanged(&script).await? {
+        let unchanged = match self.membership.catalog().versions_of(&script.name)[..] {
+            [newest, ..] => self.if_unchanged(&script, newest).await?,
+            [] => None,
+        };
+        let bytes = match unchanged {
             Some(bytes) if !repack || is_current(&bytes) => bytes,
             _ => {
                 let version = self.membership.catalog().next_version(&script.name);
@@ -45,20 +49,17 @@ impl Plugins {
         Ok(accepted)
     }
 
-    /// Compares sources, because another release packs the same source into other bytes.
-    async fn newest_if_unchanged(
+    /// The bytes of a version, if it has this source. Another release packs the same source into other bytes.
+    pub(super) async fn if_unchanged(
         self: &Arc<Self>,
         script: &Script,
+        version: Digest,
     ) -> Result<Option<Bytes>, UploadError> {
-        let versions = self.membership.catalog().versions_of(&script.name);
-        let Some(newest) = versions.first().copied() else {
-            return Ok(None);
-        };
         // If no node that has it can be reached, a new version does no harm.
-        if self.stage(newest).await.is_err() {
+        if self.stage(version).await.is_err() {
             return Ok(None);
         }
-        let bytes = self.library().upload(newest).await?;
+        let bytes = self.library().upload(version).await?;
         Ok((source_of(&bytes) == Some(&script.source)).then_some(bytes))
     }
 

@@ -464,11 +464,12 @@ export declare type UpdateBucketRequest = Message<"rejoin.v1.UpdateBucketRequest
   allowUnlawful: boolean;
 
   /**
-   * In a bucket that merges edits: binds a resolver although it splits a declared field in another way.
+   * Goes on although stored keys would show something else, or could not be saved. Otherwise that fails with `FINDINGS`. See
+   * docs/reference/deploy-file.md#findings.
    *
-   * @generated from field: bool allow_layout_change = 5;
+   * @generated from field: bool accept = 5;
    */
-  allowLayoutChange: boolean;
+  accept: boolean;
 };
 
 /**
@@ -516,6 +517,380 @@ export declare type UpdateBucketResponse = Message<"rejoin.v1.UpdateBucketRespon
  * Use `create(UpdateBucketResponseSchema)` to create a new message.
  */
 export declare const UpdateBucketResponseSchema: GenMessage<UpdateBucketResponse>;
+
+/**
+ * What a bucket is to become.
+ *
+ * @generated from message rejoin.v1.WantedBucket
+ */
+export declare type WantedBucket = Message<"rejoin.v1.WantedBucket"> & {
+  /**
+   * A plugin, also that of `type`, may be named by one of the request's files.
+   *
+   * @generated from field: rejoin.v1.Properties properties = 1;
+   */
+  properties?: Properties | undefined;
+
+  /**
+   * As in UpdateBucketRequest. Without it, every property that is not set gets the value that a new bucket would have, and a missing
+   * bucket is created.
+   *
+   * @generated from field: google.protobuf.FieldMask update_mask = 2;
+   */
+  updateMask?: FieldMask | undefined;
+
+  /**
+   * Without a mask: a plugin that takes each of its roles that `properties` leave open.
+   *
+   * @generated from field: string rules = 3;
+   */
+  rules: string;
+
+  /**
+   * As in CreateBucketRequest.
+   *
+   * @generated from field: bool allow_unlawful = 4;
+   */
+  allowUnlawful: boolean;
+
+  /**
+   * Members that need not have the new rules yet, because they are down.
+   *
+   * @generated from field: repeated string without = 5;
+   */
+  without: string[];
+};
+
+/**
+ * Describes the message rejoin.v1.WantedBucket.
+ * Use `create(WantedBucketSchema)` to create a new message.
+ */
+export declare const WantedBucketSchema: GenMessage<WantedBucket>;
+
+/**
+ * @generated from message rejoin.v1.BucketPlanRequest
+ */
+export declare type BucketPlanRequest = Message<"rejoin.v1.BucketPlanRequest"> & {
+  /**
+   * @generated from oneof rejoin.v1.BucketPlanRequest.part
+   */
+  part: {
+    /**
+     * @generated from field: rejoin.v1.BucketPlanStart start = 1;
+     */
+    value: BucketPlanStart;
+    case: "start";
+  } | {
+    /**
+     * @generated from field: rejoin.v1.RuleFile file = 2;
+     */
+    value: RuleFile;
+    case: "file";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message rejoin.v1.BucketPlanRequest.
+ * Use `create(BucketPlanRequestSchema)` to create a new message.
+ */
+export declare const BucketPlanRequestSchema: GenMessage<BucketPlanRequest>;
+
+/**
+ * @generated from message rejoin.v1.BucketPlanStart
+ */
+export declare type BucketPlanStart = Message<"rejoin.v1.BucketPlanStart"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * @generated from field: rejoin.v1.WantedBucket wanted = 2;
+   */
+  wanted?: WantedBucket | undefined;
+
+  /**
+   * The most stored keys to try; none: all.
+   *
+   * @generated from field: optional uint64 keys_max = 3;
+   */
+  keysMax?: bigint | undefined;
+};
+
+/**
+ * Describes the message rejoin.v1.BucketPlanStart.
+ * Use `create(BucketPlanStartSchema)` to create a new message.
+ */
+export declare const BucketPlanStartSchema: GenMessage<BucketPlanStart>;
+
+/**
+ * A script or a compiled plugin, which the cluster need not have. A request has at most three.
+ *
+ * @generated from message rejoin.v1.RuleFile
+ */
+export declare type RuleFile = Message<"rejoin.v1.RuleFile"> & {
+  /**
+   * Such as `rules/orders.js`. A script means the version of the plugin `orders` that has this source, or else its next version.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * At most 1 MiB. The next message continues the file if it has the same name.
+   *
+   * @generated from field: bytes chunk = 2;
+   */
+  chunk: Uint8Array;
+
+  /**
+   * Only a version with this node's JavaScript engine counts.
+   *
+   * @generated from field: bool repack = 3;
+   */
+  repack: boolean;
+};
+
+/**
+ * Describes the message rejoin.v1.RuleFile.
+ * Use `create(RuleFileSchema)` to create a new message.
+ */
+export declare const RuleFileSchema: GenMessage<RuleFile>;
+
+/**
+ * @generated from message rejoin.v1.BucketPlanProgress
+ */
+export declare type BucketPlanProgress = Message<"rejoin.v1.BucketPlanProgress"> & {
+  /**
+   * @generated from field: uint64 keys_tried = 1;
+   */
+  keysTried: bigint;
+
+  /**
+   * An estimate of how many will be tried; 0 until the trial begins.
+   *
+   * @generated from field: uint64 keys_expected = 2;
+   */
+  keysExpected: bigint;
+
+  /**
+   * @generated from field: rejoin.v1.BucketPlan plan = 3;
+   */
+  plan?: BucketPlan | undefined;
+};
+
+/**
+ * Describes the message rejoin.v1.BucketPlanProgress.
+ * Use `create(BucketPlanProgressSchema)` to create a new message.
+ */
+export declare const BucketPlanProgressSchema: GenMessage<BucketPlanProgress>;
+
+/**
+ * @generated from message rejoin.v1.BucketPlan
+ */
+export declare type BucketPlan = Message<"rejoin.v1.BucketPlan"> & {
+  /**
+   * Names the bucket's state before and after. Empty: nothing would change.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * None: the bucket would be created.
+   *
+   * @generated from field: rejoin.v1.Bucket before = 2;
+   */
+  before?: Bucket | undefined;
+
+  /**
+   * @generated from field: rejoin.v1.Bucket after = 3;
+   */
+  after?: Bucket | undefined;
+
+  /**
+   * As it was asked for, with digests instead of files.
+   *
+   * @generated from field: rejoin.v1.WantedBucket wanted = 4;
+   */
+  wanted?: WantedBucket | undefined;
+
+  /**
+   * The digest of each file that has to be pushed, by its name.
+   *
+   * @generated from field: map<string, string> new_files = 5;
+   */
+  newFiles: { [key: string]: string };
+
+  /**
+   * @generated from field: repeated rejoin.v1.Finding findings = 6;
+   */
+  findings: Finding[];
+
+  /**
+   * As in CreateBucketResponse.
+   *
+   * @generated from field: repeated string warnings = 7;
+   */
+  warnings: string[];
+
+  /**
+   * None: the change concerns no stored key.
+   *
+   * @generated from field: optional uint64 keys_tried = 8;
+   */
+  keysTried?: bigint | undefined;
+
+  /**
+   * The bucket has no other keys.
+   *
+   * @generated from field: bool has_tried_all = 9;
+   */
+  hasTriedAll: boolean;
+
+  /**
+   * @generated from field: uint32 nodes_total = 10;
+   */
+  nodesTotal: number;
+};
+
+/**
+ * Describes the message rejoin.v1.BucketPlan.
+ * Use `create(BucketPlanSchema)` to create a new message.
+ */
+export declare const BucketPlanSchema: GenMessage<BucketPlan>;
+
+/**
+ * Something that speaks against a change.
+ *
+ * @generated from message rejoin.v1.Finding
+ */
+export declare type Finding = Message<"rejoin.v1.Finding"> & {
+  /**
+   * One of those in docs/reference/deploy-file.md#findings, such as `shown` or `refused`.
+   *
+   * @generated from field: string kind = 1;
+   */
+  kind: string;
+
+  /**
+   * For people.
+   *
+   * @generated from field: string message = 2;
+   */
+  message: string;
+
+  /**
+   * A few of the keys that it concerns. Only for a caller with the role `read`.
+   *
+   * @generated from field: repeated rejoin.v1.FindingExample examples = 3;
+   */
+  examples: FindingExample[];
+
+  /**
+   * `Update` and `Plugins.Activate` fail at such a finding. At the others they only warn.
+   *
+   * @generated from field: bool stops_commands = 4;
+   */
+  stopsCommands: boolean;
+};
+
+/**
+ * Describes the message rejoin.v1.Finding.
+ * Use `create(FindingSchema)` to create a new message.
+ */
+export declare const FindingSchema: GenMessage<Finding>;
+
+/**
+ * @generated from message rejoin.v1.FindingExample
+ */
+export declare type FindingExample = Message<"rejoin.v1.FindingExample"> & {
+  /**
+   * @generated from field: bytes key = 1;
+   */
+  key: Uint8Array;
+
+  /**
+   * For people: the value before and after, or the reason for a refusal.
+   *
+   * @generated from field: string detail = 2;
+   */
+  detail: string;
+};
+
+/**
+ * Describes the message rejoin.v1.FindingExample.
+ * Use `create(FindingExampleSchema)` to create a new message.
+ */
+export declare const FindingExampleSchema: GenMessage<FindingExample>;
+
+/**
+ * @generated from message rejoin.v1.ApplyPlanRequest
+ */
+export declare type ApplyPlanRequest = Message<"rejoin.v1.ApplyPlanRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * Both as the plan has them.
+   *
+   * @generated from field: string id = 2;
+   */
+  id: string;
+
+  /**
+   * @generated from field: rejoin.v1.WantedBucket wanted = 3;
+   */
+  wanted?: WantedBucket | undefined;
+
+  /**
+   * Have all members test the new rules, and change nothing.
+   *
+   * @generated from field: bool dry_run = 4;
+   */
+  dryRun: boolean;
+};
+
+/**
+ * Describes the message rejoin.v1.ApplyPlanRequest.
+ * Use `create(ApplyPlanRequestSchema)` to create a new message.
+ */
+export declare const ApplyPlanRequestSchema: GenMessage<ApplyPlanRequest>;
+
+/**
+ * @generated from message rejoin.v1.ApplyPlanResponse
+ */
+export declare type ApplyPlanResponse = Message<"rejoin.v1.ApplyPlanResponse"> & {
+  /**
+   * @generated from field: rejoin.v1.Bucket bucket = 1;
+   */
+  bucket?: Bucket | undefined;
+
+  /**
+   * As in CreateBucketResponse.
+   *
+   * @generated from field: uint32 nodes_reached = 2;
+   */
+  nodesReached: number;
+
+  /**
+   * @generated from field: uint32 nodes_total = 3;
+   */
+  nodesTotal: number;
+
+  /**
+   * @generated from field: repeated string warnings = 4;
+   */
+  warnings: string[];
+};
+
+/**
+ * Describes the message rejoin.v1.ApplyPlanResponse.
+ * Use `create(ApplyPlanResponseSchema)` to create a new message.
+ */
+export declare const ApplyPlanResponseSchema: GenMessage<ApplyPlanResponse>;
 
 /**
  * @generated from message rejoin.v1.Bucket
@@ -854,6 +1229,13 @@ export declare type PastBinding = Message<"rejoin.v1.PastBinding"> & {
    * @generated from field: bool merge_on_put = 5;
    */
   mergeOnPut: boolean;
+
+  /**
+   * A rollback has ended this epoch.
+   *
+   * @generated from field: bool is_rolled_back = 6;
+   */
+  isRolledBack: boolean;
 };
 
 /**
@@ -1224,6 +1606,30 @@ export declare const Buckets: GenService<{
     methodKind: "unary";
     input: typeof UpdateBucketRequestSchema;
     output: typeof UpdateBucketResponseSchema;
+  },
+  /**
+   * Works out what a bucket would become, and tries that on its stored keys. Changes nothing. The first message has `start`, and
+   * the others have the files that it names. Progress comes every half second, and the last message has the plan.
+   *
+   * Needs any role in the bucket, and the role `plugin` if a plugin has to run.
+   *
+   * @generated from rpc rejoin.v1.Buckets.Plan
+   */
+  plan: {
+    methodKind: "bidi_streaming";
+    input: typeof BucketPlanRequestSchema;
+    output: typeof BucketPlanProgressSchema;
+  },
+  /**
+   * Carries out a plan, whatever its findings. Push its new files first. ABORTED (`OVERTAKEN`) if the bucket has changed since, or
+   * would become something else. A plan that does more than bind plugins needs an administrator.
+   *
+   * @generated from rpc rejoin.v1.Buckets.ApplyPlan
+   */
+  applyPlan: {
+    methodKind: "unary";
+    input: typeof ApplyPlanRequestSchema;
+    output: typeof ApplyPlanResponseSchema;
   },
   /**
    * @generated from rpc rejoin.v1.Buckets.Describe

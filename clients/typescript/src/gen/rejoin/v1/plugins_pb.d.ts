@@ -839,9 +839,9 @@ export declare type ActivateRequest = Message<"rejoin.v1.ActivateRequest"> & {
   /**
    * As in UpdateBucketRequest.
    *
-   * @generated from field: bool allow_layout_change = 11;
+   * @generated from field: bool accept = 11;
    */
-  allowLayoutChange: boolean;
+  accept: boolean;
 };
 
 /**

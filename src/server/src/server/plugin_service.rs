@@ -1,14 +1,15 @@
-//! `rejoin.v1.Plugins`: passes each method to its part of this slice.
+//! `rejoin.v1.Plugins`: passes each method to its part of `plugins`, or to the planner of `buckets`.
 
-use super::guests::rpc as guests;
-use super::host::PluginHost;
-use super::shadow::rpc as shadow;
-use super::upload::rpc as uploads;
-use super::upload::rpc::encode;
-use super::{activation, download, shipped, unmerge};
 use crate::admission::audit_hook::about_plugin;
 use crate::admission::permission::Permission;
+use crate::buckets::rebinding;
 use crate::node::{Node, lookup};
+use crate::plugins::guests::rpc as guests;
+use crate::plugins::host::PluginHost;
+use crate::plugins::shadow::rpc as shadow;
+use crate::plugins::upload::rpc as uploads;
+use crate::plugins::upload::rpc::encode;
+use crate::plugins::{activation, download, shipped, unmerge};
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::metadata::incident::IncidentScope;
@@ -153,7 +154,9 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::ActivateRequest>,
     ) -> Result<Response<proto::ActivateResponse>, Status> {
-        let activated = activation::activate(&self.host, request.into_inner()).await?;
+        let permission = Permission::of(&request)?;
+        let activated = rebinding::activate(&self.host, request.into_inner(), Some(&permission));
+        let activated = activated.await?;
         Ok(about_plugin(Some(activated.digest.clone()), activated))
     }
 
@@ -161,15 +164,17 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::RollbackRequest>,
     ) -> Result<Response<proto::RollbackResponse>, Status> {
-        let rolled_back = activation::rollback(&self.host, request.into_inner(), None).await;
-        rolled_back.map(Response::new)
+        let permission = Permission::of(&request)?;
+        let rolled_back = rebinding::rollback(&self.host, request.into_inner(), None, &permission);
+        rolled_back.await.map(Response::new)
     }
 
     async fn rollback_role(
         &self,
         request: Request<proto::RollbackRoleRequest>,
     ) -> Result<Response<proto::RollbackResponse>, Status> {
-        activation::rollback_role(&self.host, request.into_inner())
+        let permission = Permission::of(&request)?;
+        rebinding::rollback_role(&self.host, request.into_inner(), &permission)
             .await
             .map(Response::new)
     }

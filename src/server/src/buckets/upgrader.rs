@@ -4,11 +4,9 @@
 //!
 //! Invariant: it never undoes an operator's pause or rollback, and what it leaves stays named in the cluster's status.
 
-use super::activation::activate;
-use super::host::PluginHost;
-use super::refusal_trial::RefusalTrial;
-use super::upgrades::{FaultyPlugin, faulty};
-use crate::status;
+use super::rebinding::activate;
+use crate::plugins::host::PluginHost;
+use crate::plugins::upgrades::{FaultyPlugin, faulty};
 use rejoin_core::bucket::Properties;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_wire::proto::v1 as proto;
@@ -126,18 +124,6 @@ impl PluginUpgrader {
                 "the newer version would refuse puts that leave siblings, which the bucket's clients may send",
             ));
         }
-        if let Some(trial) =
-            RefusalTrial::new(&host.node, bucket, properties, plugin.digest, successor)
-        {
-            let tried = host
-                .plugins
-                .law_checks()
-                .in_turn(move |library| trial.run(library))
-                .await;
-            tried
-                .map_err(|error| status::internal(error.to_string()))?
-                .map_err(Status::aborted)?;
-        }
         let now = host.node.membership.catalog();
         if now.bucket(bucket) != Some(properties) {
             return Err(Status::aborted("the bucket has changed meanwhile"));
@@ -151,7 +137,7 @@ impl PluginUpgrader {
             edits: Some(properties.merges_edits()),
             ..proto::ActivateRequest::default()
         };
-        activate(host, request).await.map(drop)
+        activate(host, request, None).await.map(drop)
     }
 
     fn would_refuse_siblings(&self, bucket: &Properties, old: Digest, new: Digest) -> bool {
