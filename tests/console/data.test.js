@@ -150,7 +150,8 @@ test("a_key_whose_view_fails_is_marked_and_hides_no_other_key", async (t) => {
     await eventually(() => cluster.call("Kv/Apply", { bucket: "tags", key: base64(key), operation }));
   }
   const properties = { resolver_limits: { memory_bytes: 1024 * 1024 } };
-  await cluster.call("Buckets/Update", { bucket: "tags", properties, update_mask: "resolverLimits.memoryBytes" });
+  const update_mask = "resolverLimits.memoryBytes";
+  await cluster.call("Buckets/Update", { bucket: "tags", properties, update_mask, accept: true });
   const page = await open(t, "keys?bucket=tags");
   for (const preview of ['["first"]', "no view", '["last"]']) await see(page.locator(".keys"), preview);
   assert.deepEqual(await listed(page), ["a", "b", "c"]);

@@ -59,6 +59,9 @@ test("a_plugin_is_uploaded_with_its_counterexample_then_shadowed_activated_and_r
   await dialog.getByLabel("If it breaks a law").selectOption("true");
   await checkPage(page, "activate");
   await press(dialog, "Activate");
+  await see(dialog, "would show another value: anna: 2 -> 5");
+  await dialog.getByLabel("If stored documents would change").selectOption("true");
+  await press(dialog, "Activate");
   await see(page, "average 1.0.0 is active in scores, on 3 of 3 nodes.");
   // A busy node may stop a merge by its clock, and return the siblings.
   await eventually(async () => assert.deepEqual((await cluster.get("scores", "anna")).map(String), ["5"]));

@@ -205,7 +205,7 @@ test("the_warnings_of_bindings_and_puts_are_shown", async (t) => {
   await press(dialog, "Roll back");
   await dismiss("not commutative");
 
-  await cluster.call("Plugins/Activate", { bucket: "drafts", plugin: lawful });
+  await cluster.call("Plugins/Activate", { bucket: "drafts", plugin: lawful, accept: true });
   await press(page, "Activate a plugin");
   await dialog.getByLabel(/^Plugin/).selectOption(plugin);
   await dialog.getByLabel("Merge on put").selectOption("Off");

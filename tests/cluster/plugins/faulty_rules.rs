@@ -247,7 +247,7 @@ async fn script_type_that_gains_a_field_is_activated_once_it_exports_upgrade() {
     assert!(refused.contains("export `upgrade(state)`"), "{refused}");
     let third = second + "export const upgrade = (state) => ({ worst: state.best, ...state });";
     push(&harness, "range.js", &third).await;
-    harness.edit("plugin activate b range").await;
+    harness.edit("plugin activate b range --accept").await;
     harness.edit(r#"apply b k {"score":7}"#).await;
     let found = read(&harness.node(0).await, "b", "k").await;
     assert_eq!(texts(&found), [r#"{"best":7,"worst":5}"#]);

@@ -32,7 +32,7 @@ async fn every_put_is_parsed_and_updates_merge_to_one_value() {
     }
     nodes[0].push_file(PLUGIN).await;
     harness
-        .edit("bucket set b --resolver edit-log --merge-on-put true --resolver-limit wall=2s")
+        .edit("bucket set b --resolver edit-log --merge-on-put true --resolver-limit wall=2s --accept")
         .await;
     let properties = nodes[1].properties("b").await.expect("the bucket");
     assert_eq!(properties.resolver.expect("a resolver").fuel, 90_000_000);
@@ -127,6 +127,6 @@ async fn type_without_operations_takes_updates_and_its_next_version_must_read_th
         .run(0, &activate)
         .await
         .expect_err("it reads another format");
-    assert!(refused.contains("cannot read the states"), "{refused}");
+    assert!(refused.contains("`parse` refuses"), "{refused}");
     harness.end().await;
 }

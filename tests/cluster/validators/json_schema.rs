@@ -228,7 +228,8 @@ async fn unknown_format_is_accepted_with_a_warning(node: &Node) {
         let properties = validated(schema(format).to_string());
         let updated = node.update("accounts", properties, &["validator"]).await;
         let warnings = updated.expect("it is accepted").warnings;
-        let is_named = warnings.iter().any(|warning| warning.contains(format));
+        let unknown = format!("{format:?} is unknown");
+        let is_named = warnings.iter().any(|warning| warning.contains(&unknown));
         assert_eq!(is_named, is_unknown, "{warnings:?}");
     }
 }

@@ -93,16 +93,15 @@ impl<'a> Comparison<'a> {
             return Ok(None);
         };
         let mut object = Object::default();
-        object.event(Dot::UNASSIGNED.actor, Version::value(state, 0));
+        object.event(Dot::UNASSIGNED.actor, Version::value(state.clone(), 0));
         let stored = StoredKey {
             key,
             object,
             wall_ms: 0,
         };
-        let (Ok(_), Err(why)) = (
-            self.before.get(&stored).await?,
-            self.after.get(&stored).await?,
-        ) else {
+        let unparsed = self.after.unparsed(&stored.key, state).await?;
+        let why = unparsed.or(self.after.get(&stored).await?.err());
+        let (Ok(_), Some(why)) = (self.before.get(&stored).await?, why) else {
             return Ok(None);
         };
         let remedy = match host.plugins.is_script(resolver.digest) {

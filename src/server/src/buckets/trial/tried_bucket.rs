@@ -277,6 +277,22 @@ impl<'a> TriedBucket<'a> {
         Ok(None)
     }
 
+    /// Why a resolver that parses every put refuses this one.
+    pub async fn unparsed(&self, key: &Key, value: Bytes) -> Result<Option<String>, Status> {
+        let bucket = &self.properties;
+        let Some(editor) = bucket.policy.resolver().filter(|_| bucket.parses_puts) else {
+            return Ok(None);
+        };
+        Ok(match self.ask(key, editor, Ask::Parse(value)).await? {
+            Answer::Judged {
+                judgement: Judgement::Refused { message, .. },
+                ..
+            } => Some(message),
+            Answer::Failed(failure) => Some(failure.to_string()),
+            _ => None,
+        })
+    }
+
     /// Applies operations to the states of a type. Returns the next state, and why each operation fails.
     pub async fn apply(
         &self,
