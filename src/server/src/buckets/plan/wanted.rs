@@ -44,7 +44,7 @@ impl Planner<'_> {
             .await?;
         Ok(WantedProperties {
             properties,
-            merging: Some(merging).filter(|_| !is_unchecked),
+            merging: (!is_unchecked).then_some(merging),
             edits: asked.edits,
             is_whole: true,
             warnings,
@@ -83,8 +83,8 @@ impl Planner<'_> {
             false => update.merge_on_put.into(),
         };
         Ok(WantedProperties {
-            merging: Some(merging)
-                .filter(|_| update.touches_merging || properties.policy != before.policy),
+            merging: (update.touches_merging || properties.policy != before.policy)
+                .then_some(merging),
             properties,
             edits: given.edits.filter(|_| names("edits")),
             is_whole: false,

@@ -124,7 +124,7 @@ impl TrialCallers {
             .chain(others)
             .filter(&mut is_new);
         let ordinary = Vec::from_iter(ordinary.take(CALLERS_MAX));
-        let quoted = self.quoted.iter().cloned().filter(is_writer);
+        let quoted = self.quoted.iter().filter(|it| is_writer(it)).cloned();
         [ordinary, quoted.filter(is_new).collect()]
     }
 

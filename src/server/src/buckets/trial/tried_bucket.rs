@@ -164,8 +164,10 @@ impl<'a> TriedBucket<'a> {
                     request.terms.base = bytes.clone();
                 }
             }
-            request.terms.caller =
-                Some(Arc::clone(caller)).filter(|_| bucket.validator_level.sees_writes());
+            request.terms.caller = bucket
+                .validator_level
+                .sees_writes()
+                .then(|| Arc::clone(caller));
             let me = self.host.node.id();
             let preview = PutPreview::new(request, bucket.clone(), object, me, stored.wall_ms);
             if let Err(error) =
