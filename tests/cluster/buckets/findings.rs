@@ -208,6 +208,26 @@ async fn trial_takes_conflicts_first_and_says_when_it_has_left_keys_out() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "extended-tests"), ignore = "extended")]
+async fn trial_without_a_quorum_does_not_claim_the_whole_bucket() {
+    let mut harness = Harness::of(3).await;
+    harness.all_agree().await;
+    let project = Project::new(harness.cluster.url(0));
+    project.deploy(0, "[b]\nvalue-bytes-max = 100", "").await;
+    let node = harness.node(0).await;
+    node.try_put(putting("b", "k", "1")).await.expect("the put");
+    harness.kill(1).await;
+    harness.kill(2).await;
+    let found = project.deploy(FINDINGS, "[b]", "--keys all").await.output;
+    assert!(found.contains("fewer replicas have answered"), "{found}");
+    assert!(!found.contains("the whole bucket"), "{found}");
+    let line = "bucket set b --reset value-bytes-max";
+    let warned = project.run(0, line).await.errors;
+    assert!(warned.contains("fewer replicas have answered"), "{warned}");
+    harness.end().await;
+}
+
+#[tokio::test]
 async fn plan_is_not_applied_to_a_bucket_that_has_changed_since() {
     let harness = Harness::of(1).await;
     harness.edit("bucket create b --n 1").await;

@@ -111,17 +111,14 @@ impl PlannedChange {
                     .map(|it| format!("    {}", example_text(it))),
             );
         }
-        lines.extend(
-            self.plan
-                .keys_tried
-                .map(|tried| match self.plan.has_tried_all {
-                    true => format!("tried {}, the whole bucket", count(tried, "key")),
-                    false => format!(
-                        "tried {}; `--keys all` tries the whole bucket",
-                        count(tried, "key")
-                    ),
-                }),
-        );
+        if let Some(tried) = self.plan.keys_tried {
+            let extent = if self.plan.has_tried_all {
+                ", the whole bucket"
+            } else {
+                ", which may not be all; see `--keys all`"
+            };
+            lines.push(format!("tried {}{extent}", count(tried, "key")));
+        }
         lines
     }
 
@@ -144,9 +141,10 @@ impl PlannedChange {
             else {
                 continue;
             };
-            let pushed = match repack {
-                true => upload::repack(bytes.clone(), label, connection).await,
-                false => upload::send(path, bytes.clone(), connection, format).await,
+            let pushed = if *repack {
+                upload::repack(bytes.clone(), label, connection).await
+            } else {
+                upload::send(path, bytes.clone(), connection, format).await
             };
             let plugin = pushed
                 .with_context(|| format!("pushing {label}"))?

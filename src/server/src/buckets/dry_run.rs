@@ -73,7 +73,7 @@ pub async fn page(
                 "the deadline passed before all keys of the page were validated; ask for fewer";
             return Err(status::expired(error, Some(Outcome::NotStored)));
         }
-        let (object, _) = explain::stored(node, &key).await?;
+        let object = explain::stored(node, &key).await?.object;
         let stored = StoredKey {
             key,
             object,
@@ -85,9 +85,10 @@ pub async fn page(
             Ok(Some(TriedRefusal { code, message })) => (code.unwrap_or_default(), message),
             Err(failure) => (String::new(), failure.message().to_owned()),
         };
-        match code.is_empty() {
-            true => response.keys_unjudged += 1,
-            false => response.keys_refused += 1,
+        if code.is_empty() {
+            response.keys_unjudged += 1;
+        } else {
+            response.keys_refused += 1;
         }
         if response.findings.len() < DRY_RUN_SHOWN_MAX {
             let key = stored.key.bytes().clone();

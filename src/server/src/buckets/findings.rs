@@ -20,6 +20,8 @@ pub enum FindingKind {
     /// Whole values that a get shows as siblings now. Merging those is what a resolver is bound for.
     Merged,
     Untried,
+    /// Nodes are down, or the bound plugin is lost. An operator may be changing the bucket for that very reason.
+    Incomplete,
     Unlawful,
     Setting,
 }
@@ -37,7 +39,12 @@ impl FindingKind {
     pub fn stops_commands(self) -> bool {
         !matches!(
             self,
-            Self::Refused | Self::Retained | Self::Merged | Self::Unlawful | Self::Setting
+            Self::Refused
+                | Self::Retained
+                | Self::Merged
+                | Self::Incomplete
+                | Self::Unlawful
+                | Self::Setting
         )
     }
 
@@ -52,6 +59,7 @@ impl FindingKind {
             Self::Shown => "shown",
             Self::Merged => "merged",
             Self::Untried => "untried",
+            Self::Incomplete => "incomplete",
             Self::Unlawful => "unlawful",
             Self::Setting => "setting",
         }

@@ -56,7 +56,7 @@ async fn of_key(
     let key = decode_key(bucket, key).map_err(status::of_request)?;
     // A save in between moves changes from the versions into the log, so the log is read last.
     let found = lookup::get(node, &key, deadline.left_ms()).await?;
-    let (_, log) = stored(node, &key).await?;
+    let log = stored(node, &key).await?.merges;
     let wall_ms = node.clock.now().wall_ms;
     let object = Object::from_parts(&found.context, found.siblings);
     let logged = log.iter().flat_map(|entry| &entry.inputs);

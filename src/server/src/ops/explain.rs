@@ -99,8 +99,16 @@ pub async fn explain(
     })
 }
 
-/// What the primaries that answer hold of a key together, and the entries of their merge logs, which may repeat. No plugin runs for that.
-pub async fn stored(node: &Node, key: &Key) -> Result<(Object, Vec<MergeLogEntry>), Status> {
+/// What the primaries that have answered hold of a key together.
+pub struct PrimariesView {
+    pub object: Object,
+    /// The entries of their merge logs, which may repeat.
+    pub merges: Vec<MergeLogEntry>,
+    pub answered: usize,
+}
+
+/// Unlike a get, it runs no plugin.
+pub async fn stored(node: &Node, key: &Key) -> Result<PrimariesView, Status> {
     let snapshot = node.snapshot();
     let replicas = properties_of(node, key.bucket())?.replicas();
     let stored = snapshot.catalog.stored_key(key.clone());
@@ -108,7 +116,8 @@ pub async fn stored(node: &Node, key: &Key) -> Result<(Object, Vec<MergeLogEntry
     let primaries = snapshot.placement.primaries(partition, replicas);
     let asked = primaries.iter().filter(|id| node.reachability.reaches(id));
     let inspected = join_all(asked.map(|id| inspect(node, id, key))).await;
-    if inspected.iter().all(Result::is_err) {
+    let answered = inspected.iter().flatten().count();
+    if answered == 0 {
         return Err(status::of_get(GetError::NoAnswer));
     }
     let mut object = Object::default();
@@ -117,7 +126,11 @@ pub async fn stored(node: &Node, key: &Key) -> Result<(Object, Vec<MergeLogEntry
         object.sync(replica.object);
         merges.extend(replica.replaced);
     }
-    Ok((object, merges))
+    Ok(PrimariesView {
+        object,
+        merges,
+        answered,
+    })
 }
 
 async fn inspect(node: &Node, id: &NodeId, key: &Key) -> Result<Inspected, String> {

@@ -109,10 +109,10 @@ pub async fn apply(
     planner
         .test_members(&plan, &MemberTest::without(&asked.without)?)
         .await?;
-    match request.dry_run {
-        true => Ok(proto::ApplyPlanResponse::default()),
-        false => planner.commit(plan).await,
+    if request.dry_run {
+        return Ok(proto::ApplyPlanResponse::default());
     }
+    planner.commit(plan).await
 }
 
 async fn receive(

@@ -78,9 +78,10 @@ impl Planner<'_> {
         }
         let shared = role_of_params(paths)
             .and_then(|role| checks.share_params(role, before, &mut properties));
-        let merging = match update.inherits_merging {
-            true => checks.inherited_request(before),
-            false => update.merge_on_put.into(),
+        let merging = if update.inherits_merging {
+            checks.inherited_request(before)
+        } else {
+            update.merge_on_put.into()
         };
         Ok(WantedProperties {
             merging: (update.touches_merging || properties.policy != before.policy)

@@ -80,14 +80,14 @@ impl<'a> Comparison<'a> {
         host: &PluginHost,
         key: Key,
     ) -> Result<Option<ChangeFinding>, Status> {
-        let state = match self.operations.is_empty() {
-            true => self.first_put.clone(),
-            false => {
-                self.before
-                    .apply(&key, Vec::new(), &self.operations)
-                    .await?
-                    .0
-            }
+        let state = if self.operations.is_empty() {
+            self.first_put.clone()
+        } else {
+            let (state, _) = self
+                .before
+                .apply(&key, Vec::new(), &self.operations)
+                .await?;
+            state
         };
         let Some((state, resolver)) = state.zip(self.after.properties.policy.resolver()) else {
             return Ok(None);
@@ -104,9 +104,10 @@ impl<'a> Comparison<'a> {
         let (Ok(_), Some(why)) = (self.before.get(&stored).await?, why) else {
             return Ok(None);
         };
-        let remedy = match host.plugins.is_script(resolver.digest) {
-            true => "export `upgrade(state)` from it, to convert them",
-            false => "add an upcaster to it",
+        let remedy = if host.plugins.is_script(resolver.digest) {
+            "export `upgrade(state)` from it, to convert them"
+        } else {
+            "add an upcaster to it"
         };
         Ok(Some(FindingKind::Unreadable.finding(format!(
             "this version of the type cannot read the states of the active one, such as one made from its typical operations; {remedy} ({why})"

@@ -11,7 +11,7 @@ pub mod tried_bucket;
 
 use super::findings::{ChangeFinding, FindingKind};
 use crate::kv::listing;
-use crate::ops::explain;
+use crate::ops::explain::{self, PrimariesView};
 use crate::plugins::binding::BindingChecks;
 use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
@@ -31,7 +31,7 @@ use rejoin_wire::keys::decode_page;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tally::{TrialTally, TriedKey};
 use tonic::{Code, Status};
@@ -58,6 +58,8 @@ pub struct ChangeTrial<'a> {
     before: &'a Properties,
     after: &'a Properties,
     terms: TrialTerms,
+    /// Some keys were listed or read at fewer replicas than a get needs.
+    lacks_quorum: AtomicBool,
 }
 
 #[derive(Default)]
@@ -101,6 +103,7 @@ impl<'a> ChangeTrial<'a> {
             before,
             after,
             terms,
+            lacks_quorum: AtomicBool::default(),
         }
     }
 
@@ -140,9 +143,10 @@ impl<'a> ChangeTrial<'a> {
             match self.checks.stage(digest).await {
                 // A plugin that no node can load any more must still be replaceable.
                 Err(error) if error.code() == Code::Internal => {
+                    let message = format!("the change was not tried: {}", error.message());
                     report
-                        .warnings
-                        .push(format!("the change was not tried: {}", error.message()));
+                        .findings
+                        .push(FindingKind::Incomplete.finding(message));
                     return Ok(());
                 }
                 staged => staged?,
@@ -196,7 +200,13 @@ impl<'a> ChangeTrial<'a> {
                 .page(KeyFilter::Live, keys_max, page.next_page_token)
                 .await?;
         }
-        if report.has_tried_all && self.terms.is_rollback {
+        if self.lacks_quorum.load(Relaxed) {
+            report.has_tried_all = false;
+            let message = "fewer replicas have answered than a get needs, so the trial may have missed keys or values";
+            report
+                .findings
+                .push(FindingKind::Incomplete.finding(message));
+        } else if report.has_tried_all && self.terms.is_rollback {
             report.findings.clear();
         }
         Ok(())
@@ -209,13 +219,24 @@ impl<'a> ChangeTrial<'a> {
     ) -> Result<(Bytes, TriedKey), Status> {
         let node = &self.host.node;
         let key = self.key(bytes.clone())?;
-        let (object, merges) = explain::stored(node, &key).await?;
+        let PrimariesView {
+            object,
+            merges,
+            answered,
+        } = explain::stored(node, &key).await?;
+        self.note_answers(answered);
         let stored = StoredKey {
             key,
             object,
             wall_ms: node.clock.now().wall_ms,
         };
         Ok((bytes, comparison.of(&stored, merges).await?))
+    }
+
+    fn note_answers(&self, answered: usize) {
+        if answered < usize::from(self.before.r).min(self.host.node.nodes_total()) {
+            self.lacks_quorum.store(true, Relaxed);
+        }
     }
 
     fn key(&self, bytes: Bytes) -> Result<Key, Status> {
@@ -242,6 +263,7 @@ impl<'a> ChangeTrial<'a> {
             return Ok(page);
         }
         // An operator must be able to change a bucket whose quorum is down, or has yet to join.
+        self.note_answers(1);
         asked.options.r = Some(1);
         asked.options.pr = Some(0);
         listing::page(node, &asked, PAGE_TIMEOUT_MS).await

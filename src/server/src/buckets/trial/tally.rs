@@ -139,9 +139,11 @@ pub fn difference(old: &[Version], new: &[Version]) -> Option<String> {
     if old.len() == new.len() && (old == new || old.iter().all(is_kept)) {
         return None;
     }
-    let [old, new] = [old, new].map(|values| match values.is_empty() {
-        true => "deleted".to_owned(),
-        false => Vec::from_iter(values.iter().map(|it| printable_bytes(it))).join(" beside "),
+    let [old, new] = [old, new].map(|values| {
+        if values.is_empty() {
+            return "deleted".to_owned();
+        }
+        Vec::from_iter(values.iter().map(|it| printable_bytes(it))).join(" beside ")
     });
     let common = old
         .bytes()

@@ -30,7 +30,7 @@ use rejoin_sandbox::fixtures::{host_failure, updates};
 use std::sync::Arc;
 use tonic::{Code, Status};
 
-/// A writer may go on from any sibling, and each such save parses them all.
+/// A writer may go on from any sibling, and each such save parses them all. A new key costs only its own value.
 const SIBLINGS_WRITTEN_MAX: usize = 4;
 
 pub struct TriedBucket<'a> {
@@ -132,7 +132,12 @@ impl<'a> TriedBucket<'a> {
             };
         }
         let key = &stored.key;
-        for value in shown.iter().take(SIBLINGS_WRITTEN_MAX) {
+        let values_max = if write == TriedWrite::AsNew {
+            usize::MAX
+        } else {
+            SIBLINGS_WRITTEN_MAX
+        };
+        for value in shown.iter().take(values_max) {
             let Some(bytes) = value.bytes() else { continue };
             if let Some(resolver) = bucket.policy.resolver().filter(|_| !bucket.merges_edits())
                 && let Err(error) = self
@@ -253,13 +258,14 @@ impl<'a> TriedBucket<'a> {
                     _ => return refused("", "the resolver did not upgrade it"),
                 }
             }
-            let ask = match level.sees_writes() {
-                true => Ask::Review(Box::new(ReviewedWrite {
+            let ask = if level.sees_writes() {
+                Ask::Review(Box::new(ReviewedWrite {
                     caller: caller.cloned(),
                     is_document: bucket.has_documents(),
                     ..ReviewedWrite::new(WriteAction::Check, value)
-                })),
-                false => Ask::Validate(value),
+                }))
+            } else {
+                Ask::Validate(value)
             };
             match self.ask(key, validator, ask).await? {
                 Answer::Judged {
