@@ -251,8 +251,10 @@ impl Adapter {
         let mut watches = self.watches.lock().await;
         let watch = watches.get_mut(watch).context("no such watch")?;
         Ok(match watch.next().await? {
-            WatchEvent::Changed { key, is_live, .. } => {
-                json!({"key": text(&key), "is_live": is_live})
+            WatchEvent::Changed {
+                key, is_live, dots, ..
+            } => {
+                json!({"key": text(&key), "is_live": is_live, "is_early": dots.is_empty()})
             }
             WatchEvent::Resync { .. } => json!({"resync": true}),
         })

@@ -203,7 +203,7 @@ def serve(request: Json) -> Json:
             event = next(watches[request["watch"]])
             if isinstance(event, rejoin.Resync):
                 return {"resync": True}
-            return {"key": text(event.key), "is_live": event.is_live}
+            return {"key": text(event.key), "is_live": event.is_live, "is_early": not event.dots}
     owner = sessions[request["client"]][request["session"]] if "session" in request else clients[request["client"]]
     return serve_in_bucket(owner.bucket(request["bucket"]), request)
 

@@ -183,7 +183,8 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
   },
   async next({ watch }) {
     const event: WatchEvent | FeedEvent = (await watches.get(watch)!.next()).value;
-    return event.kind === "resync" ? { resync: true } : { key: keyReply(event.key), is_live: event.isLive };
+    if (event.kind === "resync") return { resync: true };
+    return { key: keyReply(event.key), is_live: event.isLive, is_early: "dots" in event && event.dots.length === 0 };
   },
 };
 

@@ -125,7 +125,7 @@ func serve(r request) reply {
 		if event.Resync {
 			return reply{"resync": true}
 		}
-		return outcome(reply{"key": latin1(event.Key), "is_live": event.IsLive}, err)
+		return outcome(reply{"key": latin1(event.Key), "is_live": event.IsLive, "is_early": len(event.Dots) == 0}, err)
 	}
 	stored, _ := clients.Load(r.Client)
 	client := stored.(*rejoin.Client)
