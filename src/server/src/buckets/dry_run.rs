@@ -11,6 +11,7 @@ use crate::plugins::params::compact_if_oversized;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
+use rejoin_core::coordinator::request::GetError;
 use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
 use rejoin_core::names::Key;
 use rejoin_wire::bucket::decode_unbound;
@@ -73,10 +74,17 @@ pub async fn page(
                 "the deadline passed before all keys of the page were validated; ask for fewer";
             return Err(status::expired(error, Some(Outcome::NotStored)));
         }
-        let object = explain::stored(node, &key).await?.object;
+        let found = explain::stored(node, &key).await?;
+        let needed = usize::from(properties.r).min(node.nodes_total());
+        if found.answered < needed {
+            return Err(status::of_get(GetError::Deadline {
+                answered: found.answered,
+                needed,
+            }));
+        }
         let stored = StoredKey {
             key,
-            object,
+            object: found.object,
             wall_ms: node.clock.now().wall_ms,
         };
         response.keys_judged += 1;

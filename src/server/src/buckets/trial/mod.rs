@@ -38,6 +38,8 @@ use tonic::{Code, Status};
 use tried_bucket::{StoredKey, TriedBucket};
 
 const KEYS_IN_FLIGHT: usize = 4;
+/// Then a trial queues again, so that long ones cannot keep an activation waiting.
+const KEYS_PER_TURN: usize = 64;
 const PAGE_TIMEOUT_MS: u64 = 10_000;
 
 #[derive(Clone, Copy)]
@@ -138,7 +140,7 @@ impl<'a> ChangeTrial<'a> {
         report: &mut TrialReport,
         tried: &AtomicU64,
     ) -> Result<(), Status> {
-        let _turn = self.host.guests.trials.acquire().await;
+        let turn = self.host.guests.trials.acquire().await;
         for digest in Vec::from_iter(self.before.plugins()) {
             match self.checks.stage(digest).await {
                 // A plugin that no node can load any more must still be replaceable.
@@ -170,6 +172,7 @@ impl<'a> ChangeTrial<'a> {
         report
             .findings
             .extend(comparison.unreadable_sample(&self.host, sample).await?);
+        drop(turn);
         let keys_max = self.terms.keys_max;
         let mut page = self.page(KeyFilter::Live, keys_max, Bytes::new()).await?;
         // A sample would rarely meet a conflict, so up to half of it are keys that have one.
@@ -184,13 +187,16 @@ impl<'a> ChangeTrial<'a> {
             let left = usize::try_from(keys_max - tally.keys).unwrap_or(usize::MAX);
             let is_cut = keys.len() > left;
             keys.truncate(left);
-            let outcomes =
-                stream::iter(std::mem::take(&mut keys)).map(|key| self.try_key(&comparison, key));
-            let mut outcomes = outcomes.buffered(KEYS_IN_FLIGHT);
-            while let Some((key, outcome)) = outcomes.next().await.transpose()? {
-                tally.add(&key, outcome);
-                tried.store(tally.keys, Relaxed);
-                tokio::task::yield_now().await;
+            for keys in std::mem::take(&mut keys).chunks(KEYS_PER_TURN) {
+                let _turn = self.host.guests.trials.acquire().await;
+                let outcomes =
+                    stream::iter(keys.to_vec()).map(|key| self.try_key(&comparison, key));
+                let mut outcomes = outcomes.buffered(KEYS_IN_FLIGHT);
+                while let Some((key, outcome)) = outcomes.next().await.transpose()? {
+                    tally.add(&key, outcome);
+                    tried.store(tally.keys, Relaxed);
+                    tokio::task::yield_now().await;
+                }
             }
             if is_cut || page.next_page_token.is_empty() {
                 report.has_tried_all = !is_cut;
