@@ -53,6 +53,7 @@ impl GuestRunner for Longest {
             | Ask::Query { .. }
             | Ask::Parse(_)
             | Ask::Fit(_)
+            | Ask::Finish(_)
             | Ask::Upgrade { .. }
             | Ask::Review(_) => Answer::Failed(GuestFailure::WrongRole {
                 digest: question.binding.digest,

@@ -37,4 +37,6 @@ pub mod saves;
 pub mod shrinking;
 #[allow(dead_code, reason = "the nemesis has a single caller")]
 pub mod strangers;
+#[allow(dead_code, reason = "the tests of `src/edits` use the rest")]
+pub mod totals;
 mod values;

@@ -24,7 +24,7 @@ import { chooseSight } from "./sight.js";
 import { forbiddenImport, lineOf, vocabularyOf } from "./source.js";
 import { suggestedRule } from "./suggestion.js";
 import { tokenize } from "./tokens.js";
-import { CALL, explainLimits, mergedExamples, reachedStates, upgraded } from "./trials.js";
+import { CALL, checkFinished, explainLimits, mergedExamples, reachedStates, upgraded } from "./trials.js";
 import { appliesUpgrade } from "./upgrade.js";
 
 /** @typedef {import("../runtime/plugin.js").Plan} Plan */
@@ -173,6 +173,7 @@ class Analysis {
       const paths = domain.isDeclared ? "" : site.untypedPaths().slice(0, 3).join(", ");
       if (paths) this.warnings.push(`the first writer chooses the kind of ${paths}, such as number or string, and other kinds are then refused; add \`examples\` that show it`);
     }
+    if (module.finish) checkFinished(script, upgraded(script, examples));
     if (module.merge) this.warnings.push(...pitfalls(script, site, this.tokens, this.isThreeWay));
     this.describe();
     if (this.tokens.some(({ text }) => text === "params")) plan.paramTrials = this.paramTrials();
@@ -243,6 +244,7 @@ class Analysis {
     if (module.validate) extras.push(["validates", domain.sight.level]);
     extras.push(["script-engine", ENGINE_GENERATION]);
     extras.push(["script-upgrade", domain.upgrades ? "yes" : "no"]);
+    if (module.finish) extras.push(["script-finish", "yes"]);
     if (module.serial === false) extras.push(["not-serial", ""]);
     if (this.isThreeWay) extras.push(["three-way", ""]);
     extras.push(["script-sizes", JSON.stringify(this.vocabulary.numbers.filter((size) => Number.isInteger(size) && size < SIZE_MAX))]);

@@ -10,14 +10,15 @@ const CASES_MAX = 64;
 /** They are part of the plugin's description, which has at most 256 KiB. */
 const CASES_LENGTH_MAX = 48 * 1024;
 const TEXTS = ["name", "key", "caller", "action"];
-const DOCUMENTS = ["params", "ancestor", "previous", "operation"];
+const DOCUMENTS = ["params", "ancestor", "previous", "operation", "from"];
 /** For each function: the inputs that select it, and the results that a case may expect. */
 const FORMS = [
   { role: "apply", inputs: ["operations"], options: ["siblings"], results: ["view", "refused"] },
   { role: "merge", inputs: ["siblings"], options: ["ancestor"], results: ["merged", "keepSiblings"] },
+  { role: "save", inputs: ["from", "saves"], options: [], results: ["merged", "keepSiblings", "refused"] },
   { role: "validate", inputs: ["next", "action"], options: ["previous", "caller", "operation", ...ATTRIBUTE_PARTS], results: ["ok", "refused"] },
 ];
-const USAGE = "write { siblings: [a, b], merged }, { next, ok: true } or { operations: […], view }";
+const USAGE = "write { from, saves: [a, b], merged }, { siblings: [a, b], merged }, { next, ok: true } or { operations: […], view }";
 
 /**
  * @param {Record<string, any>} module
@@ -41,12 +42,13 @@ export function fixturesOf(module, level) {
 }
 
 /**
- * The siblings that the cases expect to merge, which count as examples.
+ * The documents that the cases expect to merge, which count as examples.
  * @param {Record<string, any>} module
  * @returns {unknown[]}
  */
 export function mergingValues({ cases }) {
-  return Array.isArray(cases) ? cases.flatMap((given) => (given?.merged !== undefined && Array.isArray(given.siblings) ? given.siblings : [])) : [];
+  const inputs = (/** @type {any} */ given) => [given.siblings, given.saves].find(Array.isArray) ?? [];
+  return Array.isArray(cases) ? cases.filter((given) => given?.merged !== undefined).flatMap(inputs) : [];
 }
 
 /**
@@ -82,7 +84,8 @@ function fixture(given, module, level) {
   const unknown = names.find((name) => !known.includes(name));
   const [result, another] = results.filter((name) => names.includes(name));
   if (unknown) throw `has the unknown field \`${unknown}\`; a case of \`${role}\` has ${known.join(", ")}`;
-  if (!module[role]) throw `is a case of \`${role}\`, which the script does not export`;
+  const tested = role === "save" ? "merge" : role;
+  if (!module[tested]) throw `is a case of \`${tested}\`, which the script does not export`;
   if (!result || another) throw `needs either \`${results.join("` or `")}\``;
   const written = level === "stored" && role === "validate" ? jsonOrBytes : native.write;
   /** @type {Record<string, unknown>} */
@@ -92,7 +95,7 @@ function fixture(given, module, level) {
     if (TEXTS.includes(name) && typeof value !== "string") throw `needs a string as its \`${name}\``;
     if (TEXTS.includes(name)) made[name] = value;
     if (DOCUMENTS.includes(name)) made[name] = written(value);
-    if (name !== "siblings" && name !== "operations") continue;
+    if (!["siblings", "operations", "saves"].includes(name)) continue;
     if (!Array.isArray(value)) throw `needs an array as its \`${name}\``;
     made[name] = value.map((item) => (name === "siblings" ? { value: native.write(item) } : native.write(item)));
   }

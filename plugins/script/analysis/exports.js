@@ -11,7 +11,7 @@ import { trying } from "./trials.js";
 
 const FUNCTIONS = ["merge", "validate", "apply", "view"];
 /** The exports that a script also works without, so that nothing else would show a missing `export`. */
-const OPTIONAL = ["validate", "validates", "upgrade", "cases", "shape", "view"];
+const OPTIONAL = ["validate", "validates", "upgrade", "finish", "cases", "shape", "view"];
 export const EXAMPLES_MAX = 32;
 
 /**
@@ -31,6 +31,7 @@ export function checkedFunctions({ module, file }, tokens) {
       throw `\`${name}\` is not exported; write \`export function ${name}\`, or rename it ${place}`;
     }
   }
+  if ("finish" in module) checkFinish(module, `(${file}:${lineOf(tokens, "finish")})`);
   if (!module.merge && !module.validate) {
     throw `${file} exports neither \`merge\` nor \`validate\`; write \`export const merge = record({…})\` or \`export function merge(a, b) {…}\``;
   }
@@ -39,6 +40,13 @@ export function checkedFunctions({ module, file }, tokens) {
   }
   if (module.merge) definitionOf(module.merge, "`merge`");
   return functions;
+}
+
+/** @type {(module: Record<string, any>, place: string) => void} */
+function checkFinish({ finish, merge, apply }, place) {
+  if (typeof finish !== "function" || Symbol.toStringTag in finish) throw `\`finish\` must be a plain function, without \`async\` or \`*\` ${place}`;
+  if (apply) throw `a data type cannot export \`finish\`, which is for documents in a bucket with \`--edits\`; rename it ${place}`;
+  if (!merge) throw `\`finish\` needs a rule beside it, such as \`export const merge = record({}, latest)\` ${place}`;
 }
 
 /**

@@ -25,7 +25,7 @@ function blindRemovals(site, isThreeWay) {
 /** @type {(site: Site | undefined, tokens: Token[]) => string | undefined} */
 function calledLatest(site, tokens) {
   const imports = tokens.slice(0, tokens.findIndex(({ kind, text }) => kind === "string" && text === "rejoin") + 1);
-  const name = ["latest", "whole"].find((name) => {
+  const name = ["latest", "whole", "sum"].find((name) => {
     if (!usesRule(tokens, name) || !imports.some(({ text }) => text === name || text === "*")) return false;
     const isCalled = (/** @type {Site} */ { rule }) => new RegExp(`(?<![.\\w])${name}\\s*[(),]`).test(String(rule.own));
     return !site?.hasLatest() || site.ownSites().some(isCalled);

@@ -55,13 +55,28 @@ export class Site {
     return takesLatest(this.rule) || Boolean(this.inner?.hasLatest()) || this.fields.some(([, field]) => field.hasLatest());
   }
 
-  /** @returns {unknown} The extra `fields` (docs/plugin-contract.md). */
-  layout() {
+  /**
+   * The extra `fields` (docs/plugin-contract.md).
+   * @param {unknown[]} movables Those that it has described so far.
+   * @returns {unknown}
+   */
+  layout(movables = []) {
+    const { movable } = this.rule;
+    if (!movable) return this.unmovableLayout(movables);
+    if (movables.includes(movable)) return { movable: `list${movables.indexOf(movable) + 1}` };
+    return { movable: `list${movables.push(movable)}`, list: this.unmovableLayout(movables) };
+  }
+
+  /**
+   * @param {unknown[]} movables
+   * @returns {unknown}
+   */
+  unmovableLayout(movables) {
     const { rule, inner } = this;
     if (!inner) return rule.layout ?? "single";
-    if (rule.kind === "byId") return { by: rule.field, items: inner.layout() };
-    if (rule.layout === "each") return { each: inner.layout() };
-    return { fields: Object.fromEntries(this.fields.map(([name, field]) => [name, field.layout()])), others: inner.layout() };
+    if (rule.kind === "byId") return { by: rule.field, items: inner.layout(movables) };
+    if (rule.layout === "each") return { each: inner.layout(movables) };
+    return { fields: Object.fromEntries(this.fields.map(([name, field]) => [name, field.layout(movables)])), others: inner.layout(movables) };
   }
 
   /** @returns {Site[]} Those that have a function of the user's. */
@@ -94,7 +109,7 @@ export class Site {
   stateShape(vocabulary, id) {
     const { rule, inner, seen, path } = this;
     if (rule.kind === "same" || rule.kind === "edited") {
-      const cause = takesLatest(rule) ? `\`${rule.layout}\`` : rule.kind === "same" ? "no rule, or `same`" : "`edited`";
+      const cause = takesLatest(rule) ? `\`${rule.layout ?? "movable"}\`` : rule.kind === "same" ? "no rule, or `same`" : "`edited`";
       throw `a data type must merge all its states, but ${path || "the state"} has ${cause}; give it a rule such as \`max\`, \`union\` or \`newest\``;
     }
     if (rule.kind === "own") this.requireExample();
@@ -114,6 +129,6 @@ export class Site {
 }
 
 /** @type {(rule: Definition) => boolean} */
-function takesLatest({ layout }) {
-  return layout === "latest" || layout === "whole";
+function takesLatest({ layout = "", movable }) {
+  return Boolean(movable) || ["latest", "whole", "first", "sum", "text"].includes(layout);
 }

@@ -1,7 +1,9 @@
 // Calls a script on its author's own values, where a mistake refuses it.
 
+import { canonical } from "../rules/canonical.js";
 import { Unmergeable } from "../rules/rules.js";
 import { native } from "../runtime/native.js";
+import { nearestNumber } from "../runtime/numbers.js";
 import { explain, UnfitValue } from "../runtime/script.js";
 
 /** @typedef {import("../runtime/script.js").Script} Script */
@@ -97,4 +99,19 @@ export function upgraded(script, values) {
     if (once === twice) return once ?? [];
     throw `\`upgrade\` must return a value of the current format unchanged, but it turns ${once} into ${twice ?? "an error"}`;
   });
+}
+
+/**
+ * Throws if finishing one of these documents again changes it.
+ * @param {Script} script
+ * @param {string[]} documents
+ */
+export function checkFinished(script, documents) {
+  const finish = (/** @type {string} */ text) => trying(script, `finishing ${text}`, () => script.finished([text, text, text, text], CALL));
+  const meaning = (/** @type {string} */ text) => canonical(native.parse(text, nearestNumber));
+  for (const document of documents) {
+    const once = finish(document);
+    const twice = once && finish(once);
+    if (once && twice && meaning(once) !== meaning(twice)) throw `\`finish\` must leave a finished document unchanged, but it turns ${once} into ${twice}`;
+  }
 }

@@ -77,6 +77,7 @@ export function checkParams(params) {
 export function resolve(key, siblings, extras, params) {
   try {
     if (extras.upgrade && siblings.length === 1) return [OK, script.upgraded(siblings[0] ?? "", call(key, params)), ""];
+    if (extras.finish) return [OK, withParams(key, params, (given) => script.finished(siblings, given)), ""];
     // A node passes a single sibling to learn whether it could be merged.
     if (siblings.length === 1) {
       script.fitting(siblings[0] ?? "", call(key, params));
@@ -87,7 +88,7 @@ export function resolve(key, siblings, extras, params) {
     return [OK, merged, ""];
   } catch (error) {
     // A misspelt name is no decision to keep the siblings, and the law check has to see it.
-    if (error instanceof ReferenceError && !extras.upgrade) throw script.explain(error);
+    if (error instanceof ReferenceError && !extras.upgrade && !extras.finish) throw script.explain(error);
     return [KEEP_SIBLINGS, script.explain(error), ""];
   }
 }

@@ -1,7 +1,7 @@
 // A user's module, called with JSON text. Every method throws if the script, or what it is given or returns, is at fault.
 
 import "../rules/index.js";
-import { definitions, Unmergeable, usage } from "../rules/rules.js";
+import { definitions, isObject, Unmergeable, usage } from "../rules/rules.js";
 import { quietly } from "./absent.js";
 import { incomparable } from "./comparable.js";
 import { clashOf } from "./environment.js";
@@ -178,6 +178,25 @@ export class Script {
     const current = step(text);
     if (step(current) !== current) throw new UnfitValue(`\`upgrade\` in ${this.file} changes this value again after upgrading it`);
     return current;
+  }
+
+  /**
+   * The node gives back the digits that a number loses here.
+   * @param {Json[]} documents The merged one, the stored one, `from` and `to`.
+   * @param {Call} call
+   * @returns {string}
+   */
+  finished([merged = "{}", ...sides], call) {
+    const given = { ...call };
+    // Most scripts look at none of these.
+    for (const [index, name] of ["stored", "from", "to"].entries()) {
+      /** @type {unknown} */
+      let side;
+      Object.defineProperty(given, name, { enumerable: true, get: () => (side ??= native.parse(sides[index] ?? "{}", nearestNumber)) });
+    }
+    const result = this.invoke("finish", native.parse(merged, nearestNumber), given);
+    if (!isObject(result)) throw new TypeError(`\`finish\` in ${this.file} must return the document to store`);
+    return written(result, "finish");
   }
 
   /**

@@ -60,12 +60,13 @@ export class VariantMerge {
 
   /**
    * Descends as far as the node does when it takes the fields from the result.
-   * @param {Definition} rule
+   * @param {Definition} given
    * @param {Shape} shape
    * @param {any[]} values
    * @returns {unknown}
    */
-  merge(rule, shape, values) {
+  merge(given, shape, values) {
+    const rule = given.movable?.list ?? given;
     const [first] = values;
     const texts = [...new Set(values.map((value) => native.write(value)))];
     const inexact = this.hasInexact && texts.find((text) => text.includes(INEXACT));
@@ -126,7 +127,7 @@ export class VariantMerge {
       // Here null is somebody's edit, so it yields only to a rule that chooses.
       return rule.kind === "same" ? rule.join(a, b, undefined, call) : combine(rule, a, b, undefined, call);
     };
-    const script = Object.assign(Object.create(this.script), { module: { merge }, domain: { ...this.script.domain, values: shape } });
+    const script = Object.assign(Object.create(this.script), { module: { merge }, domain: { ...this.script.domain, values: shape, upgrades: false } });
     try {
       return native.parse(script.merge(texts, this.call), exactNumber);
     } catch (error) {

@@ -7,6 +7,7 @@ use crate::plugin_names::PluginNames;
 use crate::readable::count;
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
+use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
 pub async fn run(KeyArgs { bucket, key }: KeyArgs, server: &Server) -> anyhow::Result<()> {
@@ -30,7 +31,16 @@ views! {
         unanswered: String,
         conflicts: Vec<FieldView> = each(&reply.conflicts, FieldView::new),
         removed: Vec<FieldView> = each(&reply.removed, FieldView::new),
+        steps: Vec<StepView> = each(&reply.steps, StepView::new),
         warnings: Vec<String>,
+    }
+
+    struct StepView from (step: &proto::SaveStep) {
+        dot: String,
+        saved_at_ms: u64,
+        path: String,
+        by: String,
+        values: BTreeMap<String, String> = step.values.clone().into_iter().collect(),
     }
 
     struct FieldView from (field: &proto::FieldValues) {
@@ -86,6 +96,10 @@ impl Display for Explanation {
                 None => writeln!(f, "  {field}; undecided")?,
             }
         }
+        for steps in self.steps.chunk_by(|one, next| one.dot == next.dot) {
+            writeln!(f, "in the save {}:", steps[0].dot)?;
+            lines(f, "  ", steps)?;
+        }
         for warning in &self.warnings {
             writeln!(f, "warning: {}", one_line(warning))?;
         }
@@ -110,6 +124,21 @@ impl Display for FieldView {
             one_line(&self.path),
             one_line(&self.values.join(" or "))
         )
+    }
+}
+
+impl Display for StepView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let inputs = ["stored", "from", "to", "merged"].into_iter();
+        let inputs = inputs.filter_map(|role| Some(format!("; {role} {}", self.values.get(role)?)));
+        let result = self.values.get("result").map_or("nothing", String::as_str);
+        let line = format!(
+            "{}: {} gave {result}{}",
+            self.path,
+            self.by,
+            String::from_iter(inputs)
+        );
+        f.write_str(&one_line(&line))
     }
 }
 

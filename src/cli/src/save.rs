@@ -82,7 +82,7 @@ pub async fn put_or_save(
         && writer.properties().is_some_and(proto::Properties::edits)
     {
         // So running the command again counts once. Under a condition, a second writer of the same change must fail instead.
-        if save.condition() == proto::Condition::Unspecified {
+        if save.condition() == proto::Condition::Unspecified && !writer.has_ordered_rule() {
             let digest = Sha256::new()
                 .chain_update(&save.context)
                 .chain_update(&save.operation);

@@ -59,6 +59,11 @@ impl<'a> TokenWriter<'a> {
         self.bucket.properties.as_ref()
     }
 
+    /// Whether two writers who send the same save may each mean a change of their own, as when both add 1 to a sum.
+    pub fn has_ordered_rule(&self) -> bool {
+        !self.bucket.ordered_rule.is_empty()
+    }
+
     pub async fn write<Q: TokenCarrier>(
         &self,
         key: &Bytes,

@@ -2,9 +2,10 @@
 //!
 //! It looks at the save's intents before they are carried out, and at which values went afterwards. It changes nothing.
 
-use crate::layout::{Layout, Split};
+use crate::layout::Layout;
 use crate::node::{FieldNode, FieldValue, Intent, Stamp, find};
 use crate::seen::{SaveDot, SeenSaves};
+use crate::split::Split;
 use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -31,6 +32,8 @@ pub enum CautionKind {
     RivalValue,
     /// The same under `whole`.
     RivalWhole,
+    /// The same under `first`, where the other value stays.
+    RivalFirst,
     /// Another save has changed the field to the same number, as two increments would.
     SameNumber,
     /// Another save has added a different item with the same id.
@@ -216,7 +219,7 @@ impl fmt::Display for Caution {
             ),
             CautionKind::MovedTwice => write!(
                 f,
-                "{path:.200} was added although another save had moved or removed that member, so it may now be in two lists; to prevent that, keep one list, and a field that says where each member belongs"
+                "{path:.200} was added although another save had moved or removed that member, so it may now be in two lists; to prevent that, declare both lists with one `movable` rule"
             ),
             CautionKind::RepeatedMember => write!(
                 f,
@@ -224,11 +227,15 @@ impl fmt::Display for Caution {
             ),
             CautionKind::RivalValue => write!(
                 f,
-                "another save has changed {path:.200} too, and only the later value is shown; compute a total when you read, or give the field a rule such as `same` or `maxTime`"
+                "another save has changed {path:.200} too, and only the later value is shown; give a count the rule `sum`, prose the rule `text`, and compute a total in `finish`"
             ),
             CautionKind::RivalWhole => write!(
                 f,
                 "another save has changed {path:.200} too, and only the later value is shown"
+            ),
+            CautionKind::RivalFirst => write!(
+                f,
+                "another save has set {path:.200} first, so its value stays, and yours was not stored"
             ),
             CautionKind::AddedTwice => write!(
                 f,
@@ -243,13 +250,13 @@ impl fmt::Display for Caution {
             ),
             CautionKind::SameNumber => write!(
                 f,
-                "another save has changed {path:.200} to the same number, and the two changes do not add up; compute a total when you read, or keep a count in a counter"
+                "another save has changed {path:.200} to the same number, and the two changes do not add up; give a count the rule `sum`, and compute a total in `finish`"
             ),
         }
     }
 }
 
-fn repeating_set(value: &Json, layout: &Layout) -> Option<String> {
+pub fn repeating_set(value: &Json, layout: &Layout) -> Option<String> {
     if layout.is_undeclared() {
         return None;
     }

@@ -2,7 +2,8 @@
 //!
 //! Invariant: nothing else of a resolver's answer is used, so no resolver can undo an edit of another field.
 
-use crate::layout::{Layout, Members, Split};
+use crate::layout::Layout;
+use crate::split::{Members, Split};
 use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 

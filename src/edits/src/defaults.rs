@@ -5,9 +5,10 @@
 //!
 //! Invariant: a value that differs from its default is left as the save has stamped it.
 
-use crate::layout::{Layout, Split};
+use crate::layout::Layout;
 use crate::node::{Addition, FieldNode, FieldValue, find};
 use crate::seen::SaveDot;
+use crate::split::Split;
 use rejoin_json::Json;
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -4,11 +4,12 @@
 //!
 //! Invariant: where the two documents are equal, nothing is noted.
 
-use crate::layout::{Layout, Members, Name, Split, is_blank_id};
+use crate::layout::Layout;
 use crate::node::{Addition, FieldNode, FieldValue, Intent, MemberMove, Stamp, insert};
 use crate::order;
 use crate::resplit;
 use crate::seen::{SaveDot, SeenSaves};
+use crate::split::{Members, Name, Split, is_blank_id};
 use crate::twins;
 use rejoin_json::Json;
 use std::cell::Cell;
@@ -46,6 +47,12 @@ pub enum DocumentError {
         "{path:.200} has concurrent values that no rule decides, and this save would replace one that its `from` lacks"
     )]
     Undecided { path: String },
+    #[error(
+        "the id {id:.100} is in {path:.200} and in another list that shares its ids; a move must remove it from the old one"
+    )]
+    RepeatedId { path: String, id: String },
+    #[error("{path:.200} {why}")]
+    Clash { path: String, why: &'static str },
 }
 
 pub struct SaveDifference<'s> {
@@ -335,7 +342,7 @@ fn distinct<'m, 'j, 'a>(
 }
 
 /// A new value, with each member of a set once. Fails if a list in it could not be merged.
-fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, DocumentError> {
+pub fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, DocumentError> {
     let Some(split) = layout.split() else {
         return Ok(value.clone());
     };
@@ -358,7 +365,7 @@ fn checked<'a>(value: &Json<'a>, layout: &Layout) -> Result<Json<'a>, DocumentEr
 }
 
 fn check_id(list: &Layout, name: &str) -> Result<(), DocumentError> {
-    match list {
+    match list.unmovable() {
         Layout::Keyed(id, _) if is_blank_id(name) => Err(DocumentError::BlankId {
             path: String::new(),
             id: id.to_string(),

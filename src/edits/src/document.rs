@@ -2,7 +2,7 @@
 //!
 //! Invariant: it holds the effect of every save in its clock, so a stamp of such a save that it lacks was replaced or removed.
 
-use crate::cautions::{Caution, Cautions};
+use crate::cautions::{Caution, CautionKind, Cautions};
 use crate::choices;
 use crate::defaults::{self, SuppliedField};
 use crate::deferral::{Deferral, PendingSaves};
@@ -14,8 +14,10 @@ use crate::losses::{Losses, LostChange};
 use crate::node::{
     Addition, FieldNode, FieldValue, GROUND, Stamp, dots, find, has, insert, supports,
 };
+use crate::ordered::{self, MergeScratch, OrderedEdit};
 use crate::overruled::{OverruledSearch, is_old_conflict};
 use crate::resplit;
+use crate::saved::Saved;
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
 use crate::undecided::overlooked;
 use crate::view::View;
@@ -23,6 +25,7 @@ use rejoin_json::Json;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The default has had no save.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -44,20 +47,6 @@ pub struct Save<'s> {
     pub has_rule_changed: bool,
     /// It follows all other saves of its key, and a validator judges its result.
     pub is_ordered: bool,
-}
-
-/// What a save came to.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Saved {
-    /// The paths of its changes that are not shown, because what they change was removed or has not arrived.
-    pub voided: Vec<String>,
-    /// A value is gone that no writer has chosen to replace: one of its own, or one inside what it has removed.
-    pub has_dropped_unseen: bool,
-    /// The most concurrent additions or values in a field that it has written or moved; 0 if it only removes.
-    pub crowd: usize,
-    pub cautions: Vec<Caution>,
-    /// The first of the values that it has dropped unseen.
-    pub lost: Vec<LostChange>,
 }
 
 impl<'a> Document<'a> {
@@ -254,6 +243,65 @@ impl<'a> Document<'a> {
             .map_err(|path| DocumentError::Resplit { path })?;
         self.root.drop_spent_additions();
         Ok(saved)
+    }
+
+    /// Makes a three-way save, which must follow all other saves of its key. After an error, the document must not be used.
+    ///
+    /// If both sides have changed a field that only the resolver can decide, the document gets the writer's value. It is then also
+    /// returned with the stored values, and `amend` has to follow.
+    pub fn save_in_order(
+        &mut self,
+        save: Save,
+        edit: OrderedEdit<'_, 'a>,
+        layout: &Layout,
+        scratch: &'a MergeScratch,
+    ) -> Result<(Saved, Option<Json<'a>>), DocumentError> {
+        let is_current = save.seen.includes(&self.clock);
+        self.begin_lineage(save.dot);
+        let stamp = (save.dot, save.at_ms);
+        let seen = (!is_current).then_some(save.seen);
+        ordered::save(&mut self.root, stamp, seen, edit, layout, scratch)
+    }
+
+    /// Deletes the document in the same order, unless it is a successor of the one that the writer has seen.
+    pub fn delete_in_order(&mut self, save: Save) -> Saved {
+        let is_known = self.is_known_to(save.seen);
+        let has_missed = !save.seen.includes(&self.clock);
+        self.begin_lineage(save.dot);
+        if is_known {
+            self.root = FieldNode::default();
+        }
+        let caution = Caution {
+            kind: CautionKind::TakesAlong,
+            paths: Vec::new(),
+        };
+        Saved {
+            has_dropped_unseen: is_known && has_missed,
+            cautions: Vec::from_iter((is_known && has_missed).then_some(caution)),
+            ..Saved::default()
+        }
+    }
+
+    /// Changes the result of the three-way save `dot` to what a plugin has made of it.
+    pub fn amend(
+        &mut self,
+        (dot, at_ms): (SaveDot, u64),
+        result: &Json<'a>,
+        layout: &Layout,
+    ) -> Result<(), DocumentError> {
+        ordered::amend(&mut self.root, (dot, at_ms), result, layout)
+    }
+
+    fn begin_lineage(&mut self, dot: SaveDot) {
+        self.abandon(&Vec::from_iter(self.deferred.keys().copied()));
+        self.clock.advance(dot);
+        let numbers = [dot.actor.0, dot.actor.1, dot.counter].map(u64::to_le_bytes);
+        self.header.lineage = Some(xxh3_64(numbers.as_flattened()));
+    }
+
+    /// Whether a reader gets a value.
+    pub fn exists(&self) -> bool {
+        !self.root.values_within(&[GROUND]).is_empty()
     }
 
     /// Completes the save `dot`, which had no `from`, and whose writer has started from these defaults.

@@ -1,11 +1,14 @@
 //! Says which parts of a document merge separately. A resolver declares it in the extra `fields` (`docs/plugin-contract.md`).
 
-use rejoin_json::Json;
+use crate::split::Split;
 use serde_json::{Value, json};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+/// How much of a tree clients are told about.
+const UNROLLED_LEVELS_MAX: usize = 8;
+const UNROLLED_PARTS_MAX: usize = 4_096;
 
 /// The layout of one value. A value of another kind than its layout expects is a single value.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -20,6 +23,12 @@ pub enum Layout {
     Single,
     /// A single value, of which the later one wins.
     Whole,
+    /// A single value, of which the stored one wins.
+    First,
+    /// A number, to which each save adds its difference.
+    Sum,
+    /// A string that merges by words.
+    Text,
     Set,
     /// An array of objects that this field tells apart.
     Keyed(Arc<str>, Box<Layout>),
@@ -27,29 +36,106 @@ pub enum Layout {
     Each(Box<Layout>),
     /// The named fields, and all others.
     Record(BTreeMap<String, Layout>, Box<Layout>),
+    /// A list whose members can move to all other lists of its name.
+    Movable(MovableList),
+}
+
+/// One place that uses a movable list. Its items may use it again, so each level of such a tree is parsed when it is first needed.
+#[derive(Debug, Clone)]
+pub struct MovableList {
+    pub(crate) name: Arc<str>,
+    /// This is the place that has the `list`. A walk through a layout enters only that one, and so ends.
+    is_definition: bool,
+    level: Arc<MovableLevel>,
+}
+
+#[derive(Debug, Default)]
+struct MovableLevel {
+    sources: Arc<BTreeMap<String, Value>>,
+    lists: OnceLock<BTreeMap<String, Layout>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(r#"{0:.200}; a layout is "auto", "latest", "single", "whole", "set", {{"each": LAYOUT}}, {{"by": FIELD, "items": LAYOUT}} or {{"fields": {{NAME: LAYOUT}}, "others": LAYOUT}}"#)]
+#[error(r#"{0:.200}; a layout is "auto", "latest", "single", "whole", "first", "sum", "text", "set", {{"movable": NAME, "list": LAYOUT}}, {{"each": LAYOUT}}, {{"by": FIELD, "items": LAYOUT}} or {{"fields": {{NAME: LAYOUT}}, "others": LAYOUT}}"#)]
 pub struct LayoutError(String);
-
-/// How a value is taken apart.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Split {
-    Fields,
-    Set,
-    Keyed(Arc<str>),
-}
-
-/// The name of a field, or the canonical text of a member or of its id.
-pub(crate) type Name<'a> = Cow<'a, str>;
-pub(crate) type Members<'j, 'a> = Vec<(Name<'a>, &'j Json<'a>)>;
 
 impl Layout {
     pub fn parse(json: &[u8]) -> Result<Self, LayoutError> {
-        Self::from_json(
-            &serde_json::from_slice(json).map_err(|error| LayoutError(error.to_string()))?,
-        )
+        let json = serde_json::from_slice(json).map_err(|error| LayoutError(error.to_string()))?;
+        let mut sources = BTreeMap::new();
+        find_movable_lists(&json, &mut sources)?;
+        let level = Arc::new(MovableLevel {
+            sources: sources.into(),
+            ..MovableLevel::default()
+        });
+        for (name, source) in &*level.sources {
+            if !matches!(
+                Self::from_json(source, &level)?,
+                Self::Set | Self::Keyed(..)
+            ) {
+                return Err(LayoutError(format!("the movable {name:?} is not a list")));
+            }
+        }
+        Self::from_json(&json, &level)
+    }
+
+    /// The name of a rule in it that needs a key's saves in one order.
+    pub fn ordered_rule(&self) -> Option<&'static str> {
+        match self {
+            Self::First => Some("first"),
+            Self::Sum => Some("sum"),
+            Self::Text => Some("text"),
+            Self::Movable(_) => Some("movable"),
+            Self::Keyed(_, inner) | Self::Each(inner) => inner.ordered_rule(),
+            Self::Record(fields, others) => {
+                (fields.values().chain([&**others])).find_map(Self::ordered_rule)
+            }
+            _ => None,
+        }
+    }
+
+    /// The same with plain lists for the movable ones, which is all that a client needs to tell items apart.
+    pub fn unrolled(&self) -> Self {
+        let mut parts = 0;
+        let mut deepest = self.unroll(0, &mut parts);
+        for levels in (1..=UNROLLED_LEVELS_MAX).take_while(|_| self.has_movable()) {
+            let deeper = self.unroll(levels, &mut parts);
+            if parts > UNROLLED_PARTS_MAX {
+                break;
+            }
+            deepest = deeper;
+        }
+        deepest
+    }
+
+    fn unroll(&self, levels: usize, parts: &mut usize) -> Self {
+        *parts += 1;
+        match self {
+            Self::Movable(_) if levels == 0 || *parts > UNROLLED_PARTS_MAX => Self::Auto,
+            Self::Movable(movable) => movable.list().unroll(levels - 1, parts),
+            _ => self.map_children(|child| child.unroll(levels, parts)),
+        }
+    }
+
+    /// Does not enter a movable list.
+    pub(crate) fn map_children(&self, mut change: impl FnMut(&Self) -> Self) -> Self {
+        match self {
+            Self::Keyed(id, items) => Self::Keyed(id.clone(), change(items).into()),
+            Self::Each(members) => Self::Each(change(members).into()),
+            Self::Record(fields, others) => {
+                let fields = fields.iter().map(|(name, it)| (name.clone(), change(it)));
+                Self::Record(fields.collect(), change(others).into())
+            }
+            _ => self.clone(),
+        }
+    }
+
+    /// The list itself, if this is a movable one.
+    pub(crate) fn unmovable(&self) -> &Self {
+        match self {
+            Self::Movable(movable) => movable.list(),
+            _ => self,
+        }
     }
 
     /// The first path that this layout declares, and that `next` splits in another way.
@@ -57,11 +143,15 @@ impl Layout {
         let within =
             |name: &str, old: &Self, new: &Self| Some(format!("/{name}{}", old.changed_path(new)?));
         match (self, next) {
+            (Self::Movable(old), Self::Movable(new)) if !old.is_definition => {
+                (old.list().split() != new.list().split()).then(String::new)
+            }
+            (Self::Movable(_), _) | (_, Self::Movable(_)) => {
+                self.unmovable().changed_path(next.unmovable())
+            }
             (Self::Auto | Self::Latest | Self::LastWrite, _) | (Self::Set, Self::Set) => None,
             // Most single values are numbers or strings, for which all these are the same.
-            (Self::Single | Self::Whole, _) if next.is_undeclared() || next.split().is_none() => {
-                None
-            }
+            _ if self.split().is_none() && (next.is_undeclared() || next.split().is_none()) => None,
             (Self::Keyed(id, old), Self::Keyed(other, new)) if id == other => within("*", old, new),
             (Self::Each(old), Self::Each(new)) => within("*", old, new),
             (Self::Record(fields, _), _)
@@ -80,10 +170,10 @@ impl Layout {
             Vec::from_iter(inner.lists().iter().map(|path| format!("/{name}{path}")))
         };
         match self {
-            Self::Auto | Self::Latest | Self::LastWrite | Self::Single | Self::Whole => {
-                BTreeSet::new()
-            }
-            Self::Set => [String::new()].into(),
+            Self::Auto | Self::Latest | Self::LastWrite => BTreeSet::new(),
+            Self::Single | Self::Whole | Self::First | Self::Sum | Self::Text => BTreeSet::new(),
+            Self::Movable(movable) if movable.is_definition => movable.list().lists(),
+            Self::Set | Self::Movable(_) => [String::new()].into(),
             Self::Keyed(_, items) => within("*", items)
                 .into_iter()
                 .chain([String::new()])
@@ -106,8 +196,15 @@ impl Layout {
         self.has(|part| *part == Self::Whole)
     }
 
+    pub(crate) fn has_movable(&self) -> bool {
+        self.has(|part| matches!(part, Self::Movable(_)))
+    }
+
     fn has(&self, is_wanted: fn(&Self) -> bool) -> bool {
         match self {
+            Self::Movable(movable) if movable.is_definition => {
+                is_wanted(self) || movable.list().has(is_wanted)
+            }
             Self::Keyed(_, inner) | Self::Each(inner) => inner.has(is_wanted),
             Self::Record(fields, others) => {
                 others.has(is_wanted) || fields.values().any(|field| field.has(is_wanted))
@@ -127,7 +224,8 @@ impl Layout {
 
     pub(crate) fn split(&self) -> Option<Split> {
         match self {
-            Self::Single | Self::Whole => None,
+            Self::Single | Self::Whole | Self::First | Self::Sum | Self::Text => None,
+            Self::Movable(movable) => movable.list().split(),
             Self::Set => Some(Split::Set),
             Self::Keyed(id, _) => Some(Split::Keyed(Arc::clone(id))),
             Self::Auto | Self::Latest | Self::LastWrite | Self::Each(_) | Self::Record(..) => {
@@ -140,7 +238,10 @@ impl Layout {
     pub fn child(&self, name: &str) -> &Self {
         match self {
             Self::Auto | Self::Latest | Self::LastWrite => self,
-            Self::Single | Self::Whole | Self::Set => &Self::Single,
+            Self::Single | Self::Whole | Self::First | Self::Sum | Self::Text | Self::Set => {
+                &Self::Single
+            }
+            Self::Movable(movable) => movable.list().child(name),
             Self::Keyed(_, inner) | Self::Each(inner) => inner,
             Self::Record(fields, others) => fields.get(name).unwrap_or(others),
         }
@@ -148,17 +249,17 @@ impl Layout {
 
     /// Whether a new member of this child outlives the concurrent removal of the child. An item would come back without its id.
     pub(crate) fn has_collection(&self, name: &str) -> bool {
-        !matches!(self, Self::Keyed(..))
+        !matches!(self.unmovable(), Self::Keyed(..))
             && matches!(
                 self.child(name),
-                Self::Set | Self::Keyed(..) | Self::Each(_)
+                Self::Set | Self::Keyed(..) | Self::Each(_) | Self::Movable(_)
             )
     }
 
-    fn from_json(json: &Value) -> Result<Self, LayoutError> {
+    fn from_json(json: &Value, level: &Arc<MovableLevel>) -> Result<Self, LayoutError> {
         let inner = |name| {
             json.get(name)
-                .map_or(Ok(Self::Auto), Self::from_json)
+                .map_or(Ok(Self::Auto), |json| Self::from_json(json, level))
                 .map(Box::new)
         };
         let has_only = |names: &[&str]| {
@@ -170,14 +271,29 @@ impl Layout {
             (Some("latest"), ..) => Self::Latest,
             (Some("single"), ..) => Self::Single,
             (Some("whole"), ..) => Self::Whole,
+            (Some("first"), ..) => Self::First,
+            (Some("sum"), ..) => Self::Sum,
+            (Some("text"), ..) => Self::Text,
             (Some("set"), ..) => Self::Set,
+            _ if let Some(name) = json["movable"].as_str()
+                && has_only(&["movable", "list"]) =>
+            {
+                if !level.sources.contains_key(name) {
+                    return Err(LayoutError(format!("no movable {name:?} has a `list`")));
+                }
+                Self::Movable(MovableList {
+                    name: name.into(),
+                    is_definition: json.get("list").is_some(),
+                    level: Arc::clone(level),
+                })
+            }
             (_, Value::String(id), _) if has_only(&["by", "items"]) => {
                 Self::Keyed(id.as_str().into(), inner("items")?)
             }
             (.., Value::Object(fields)) if has_only(&["fields", "others"]) => {
                 let fields = fields
                     .iter()
-                    .map(|(name, field)| Ok((name.clone(), Self::from_json(field)?)));
+                    .map(|(name, field)| Ok((name.clone(), Self::from_json(field, level)?)));
                 Self::Record(fields.collect::<Result<_, _>>()?, inner("others")?)
             }
             _ if has_only(&["each"]) && json.get("each").is_some() => Self::Each(inner("each")?),
@@ -191,6 +307,13 @@ impl Layout {
             Self::Latest | Self::LastWrite => json!("latest"),
             Self::Whole => json!("whole"),
             Self::Single => json!("single"),
+            Self::First => json!("first"),
+            Self::Sum => json!("sum"),
+            Self::Text => json!("text"),
+            Self::Movable(movable) if movable.is_definition => {
+                json!({ "movable": *movable.name, "list": movable.list().to_json() })
+            }
+            Self::Movable(movable) => json!({ "movable": *movable.name }),
             Self::Set => json!("set"),
             Self::Keyed(id, items) => json!({ "by": **id, "items": items.to_json() }),
             Self::Each(inner) => json!({ "each": inner.to_json() }),
@@ -206,111 +329,52 @@ impl Layout {
     }
 }
 
+impl MovableList {
+    pub fn list(&self) -> &Layout {
+        let MovableLevel { sources, lists } = &*self.level;
+        let lists = lists.get_or_init(|| {
+            let next = Arc::new(MovableLevel {
+                sources: Arc::clone(sources),
+                ..MovableLevel::default()
+            });
+            let parse = |source| Layout::from_json(source, &next).expect("`parse` has checked it");
+            (sources.iter().map(|(name, it)| (name.clone(), parse(it)))).collect()
+        });
+        &lists[&*self.name]
+    }
+}
+
+impl PartialEq for MovableList {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.name, self.is_definition) == (&other.name, other.is_definition)
+            && (!self.is_definition || self.list() == other.list())
+    }
+}
+
+impl Eq for MovableList {}
+
+fn find_movable_lists(
+    json: &Value,
+    found: &mut BTreeMap<String, Value>,
+) -> Result<(), LayoutError> {
+    if let Some((name, list)) = json["movable"].as_str().zip(json.get("list"))
+        && found.insert(name.to_owned(), list.clone()).is_some()
+    {
+        return Err(LayoutError(format!(
+            "the movable {name:?} has a `list` twice"
+        )));
+    }
+    let fields = json["fields"]
+        .as_object()
+        .into_iter()
+        .flat_map(|it| it.values());
+    let others = ["list", "items", "each", "others"].map(|name| json.get(name));
+    (fields.chain(others.into_iter().flatten())).try_for_each(|it| find_movable_lists(it, found))
+}
+
 /// As `parse` reads it.
 impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_json().fmt(f)
     }
-}
-
-impl Split {
-    /// None for a value of another kind, and for a list in which an id is missing or repeated.
-    pub fn members<'j, 'a>(&self, value: &'j Json<'a>) -> Option<Members<'j, 'a>> {
-        match (self, value) {
-            (Self::Fields, Json::Object(fields)) => Some(
-                fields
-                    .iter()
-                    .map(|(name, field)| (name.clone(), field))
-                    .collect(),
-            ),
-            (Self::Set, Json::Array(items)) => {
-                let mut members = Vec::from_iter(items.iter().map(|item| (name(item), item)));
-                if has_repeats(&members) {
-                    let mut known = BTreeSet::new();
-                    members.retain(|(name, _)| known.insert(name.clone()));
-                }
-                Some(members)
-            }
-            (Self::Keyed(_), Json::Array(items)) => items
-                .iter()
-                .map(|item| Some((self.name_of(item)?, item)))
-                .collect::<Option<_>>()
-                .filter(|members| !has_repeats(members)),
-            _ => None,
-        }
-    }
-
-    /// Like `members`, but moves the fields out of an object. Copying them at each level of a deep document would multiply its cost.
-    pub fn take_members<'a>(&self, value: &mut Json<'a>) -> Option<Vec<(Name<'a>, Json<'a>)>> {
-        if let (Self::Fields, Json::Object(fields)) = (self, &mut *value) {
-            return Some(std::mem::take(fields));
-        }
-        let members = self.members(value)?.into_iter();
-        Some(members.map(|(name, item)| (name, item.clone())).collect())
-    }
-
-    /// The name that an item would have in a list with this split.
-    pub fn name_of<'a>(&self, item: &Json<'a>) -> Option<Name<'a>> {
-        match self {
-            Self::Fields => None,
-            Self::Set => Some(name(item)),
-            Self::Keyed(id) => field(item, id).map(name),
-        }
-    }
-
-    /// The name of the member that one step of a path leads to. The step is the name of a field, or the id of an item.
-    pub fn name_of_step<'a>(&self, step: &Json<'a>) -> Option<Name<'a>> {
-        match self {
-            Self::Fields => serde_json::from_str(&step.compact()).ok().map(Cow::Owned),
-            Self::Set | Self::Keyed(_) => Some(name(step)),
-        }
-    }
-
-    /// Whether it is for objects and this is one, or likewise for arrays.
-    pub fn has_kind_of(&self, value: &Json) -> bool {
-        match self {
-            Self::Fields => matches!(value, Json::Object(_)),
-            Self::Set | Self::Keyed(_) => matches!(value, Json::Array(_)),
-        }
-    }
-
-    /// The inverse of `members`.
-    pub fn assemble<'a>(
-        &self,
-        members: impl IntoIterator<Item = (Name<'a>, Json<'a>)>,
-    ) -> Json<'a> {
-        match self {
-            Self::Fields => Json::Object(members.into_iter().collect()),
-            Self::Set | Self::Keyed(_) => {
-                Json::Array(members.into_iter().map(|(_, item)| item).collect())
-            }
-        }
-    }
-}
-
-/// Whether this canonical JSON is what programs write for an id that they do not have yet.
-pub fn is_blank_id(id: &str) -> bool {
-    matches!(id, "null" | r#""""# | "[]" | "{}")
-}
-
-fn name<'a>(id: &Json<'a>) -> Name<'a> {
-    match id {
-        Json::Scalar(text) if text.starts_with('"') && !text.contains('\\') => Cow::Borrowed(text),
-        _ => Cow::Owned(id.canonical()),
-    }
-}
-
-fn has_repeats(members: &Members) -> bool {
-    let mut names = Vec::from_iter(members.iter().map(|(name, _)| &name[..]));
-    names.sort();
-    names.windows(2).any(|pair| pair[0] == pair[1])
-}
-
-fn field<'j, 'a>(object: &'j Json<'a>, wanted: &str) -> Option<&'j Json<'a>> {
-    let Json::Object(fields) = object else {
-        return None;
-    };
-    fields
-        .iter()
-        .find_map(|(name, field)| (name == wanted).then_some(field))
 }

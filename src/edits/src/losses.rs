@@ -41,16 +41,12 @@ impl Losses {
         if self.changes.len() == CHANGES_MAX {
             return;
         }
-        let mut value = value.compact();
-        if let Some((end, _)) = value.char_indices().nth(VALUE_CHARS_MAX) {
-            value.replace_range(end.., "...");
-        }
-        self.changes.push(LostChange {
-            path: String::new(),
+        (self.changes).push(LostChange::new(
+            String::new(),
             at_ms,
-            value,
+            value.compact(),
             cause,
-        });
+        ));
     }
 
     /// Puts the changes from this index on into the field or member `name`.
@@ -62,6 +58,18 @@ impl Losses {
 }
 
 impl LostChange {
+    pub fn new(path: String, at_ms: u64, mut value: String, cause: LossCause) -> Self {
+        if let Some((end, _)) = value.char_indices().nth(VALUE_CHARS_MAX) {
+            value.replace_range(end.., "...");
+        }
+        Self {
+            path,
+            at_ms,
+            value,
+            cause,
+        }
+    }
+
     /// The form in which the merge log keeps them.
     pub fn encode_all(changes: &[Self]) -> String {
         let rows = changes.iter().take(CHANGES_MAX).map(|it| {

@@ -4,9 +4,10 @@
 //!
 //! Invariant: after `prune`, each stamp rests on one that is still there, or its save is deferred.
 
-use crate::layout::{Layout, Name, Split};
+use crate::layout::Layout;
 use crate::losses::{LossCause, Losses};
 use crate::seen::{SaveActor, SaveDot};
+use crate::split::{Name, Split};
 use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

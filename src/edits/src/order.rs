@@ -2,9 +2,9 @@
 //!
 //! Invariant: only the members that one side has moved or added are placed. All others keep their order.
 
-use crate::layout::Members;
 use crate::node::{FieldNode, MemberMove, find};
 use crate::seen::SeenSaves;
+use crate::split::Members;
 use std::collections::BTreeMap;
 
 /// For each member of `new`, whether it is among the fewest whose moves explain that order.
@@ -43,9 +43,7 @@ pub fn follow_save(list: &mut FieldNode, indices: &mut [usize], moved: &[bool], 
         (indices.iter().zip(moved))
             .map(|(index, moved)| *moved || list.children[*index].additions.is_empty()),
     );
-    let tail = movers.iter().rposition(|is_mover| !is_mover);
-    let tail = tail.map_or(0, |last| last + 1);
-    arrange(list, indices, &movers, tail, seen);
+    arrange(list, indices, &movers, tail_of(&movers), seen);
 }
 
 /// Applies the moves of `theirs` that `mine` does not know. `indices` has the place of each of their members, and is updated.
@@ -94,7 +92,32 @@ fn is_steady(member: &FieldNode, seen: &SeenSaves) -> bool {
         && member.additions.iter().any(|stamp| seen.covers(stamp.dot))
 }
 
-/// Puts each mover after its nearest steady predecessor in `indices`, and those from `tail` on at the end.
+/// Sorts each mover after its nearest anchor in `indices`, and those from `tail` on to the end of all `count` members.
+pub fn ranks(
+    count: usize,
+    indices: &[usize],
+    movers: &[bool],
+    tail: usize,
+    is_anchor: impl Fn(usize) -> bool,
+) -> Vec<(Option<usize>, Option<usize>)> {
+    let mut ranks = Vec::from_iter((0..count).map(|index| (Some(index), None)));
+    let mut anchor = None;
+    for (step, (&index, is_mover)) in indices.iter().zip(movers).enumerate() {
+        if *is_mover {
+            ranks[index] = (if step < tail { anchor } else { Some(count) }, Some(step));
+        } else if is_anchor(index) {
+            anchor = Some(index);
+        }
+    }
+    ranks
+}
+
+/// Where the movers begin that no other member follows.
+pub fn tail_of(movers: &[bool]) -> usize {
+    let last = movers.iter().rposition(|is_mover| !is_mover);
+    last.map_or(0, |last| last + 1)
+}
+
 fn arrange(
     list: &mut FieldNode,
     indices: &mut [usize],
@@ -106,15 +129,8 @@ fn arrange(
         return;
     }
     let count = list.children.len();
-    let mut ranks = Vec::from_iter((0..count).map(|index| (Some(index), None)));
-    let mut anchor = None;
-    for (step, (&index, is_mover)) in indices.iter().zip(movers).enumerate() {
-        if *is_mover {
-            ranks[index] = (if step < tail { anchor } else { Some(count) }, Some(step));
-        } else if is_steady(&list.children[index], seen) {
-            anchor = Some(index);
-        }
-    }
+    let is_anchor = |index: usize| is_steady(&list.children[index], seen);
+    let ranks = ranks(count, indices, movers, tail, is_anchor);
     if ranks.is_sorted() {
         return;
     }

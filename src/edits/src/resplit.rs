@@ -6,9 +6,10 @@
 //! Invariant: under any sequence of layouts, a save removes only members that its `from` has and its `to` lacks.
 
 use crate::conflicts::is_outcome;
-use crate::layout::{Layout, Name, Split};
+use crate::layout::Layout;
 use crate::node::{FieldNode, FieldValue, Intent, Stamp, dots, find, has, insert, supports};
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
+use crate::split::{Name, Split};
 use crate::view::View;
 use rejoin_json::Json;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,9 +4,10 @@
 //!
 //! Invariant: a save that has seen any addition of a field acts on all of it.
 
-use crate::layout::{Layout, Split};
+use crate::layout::Layout;
 use crate::node::{Addition, FieldNode, FieldValue, dots, find, has, supports};
 use crate::seen::{SaveDot, SeenSaves};
+use crate::split::Split;
 use rejoin_json::Json;
 
 /// What the layout says about a field.

@@ -2,9 +2,10 @@
 //!
 //! Invariant: each concurrent value is in some variant, unless its field takes the latest, or the rule's choice stands for it.
 
-use crate::layout::{Layout, Name, Split};
+use crate::layout::Layout;
 use crate::node::{FieldNode, FieldValue, dots, has};
 use crate::seen::SaveDot;
+use crate::split::{Name, Split};
 use rejoin_json::Json;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -16,6 +16,7 @@ pub use tree::{DEPTH_MAX, Json, JsonError};
 
 use decimal::Decimal;
 use kinds::Kinds;
+use std::collections::BTreeMap;
 
 impl<'a> Json<'a> {
     /// A byte order mark is ignored.
@@ -55,6 +56,91 @@ impl<'a> Json<'a> {
             Self::Scalar(text) => (is_number(text) && decimal::is_rounded(text)).then_some(text),
             Self::Array(items) => items.iter().find_map(Self::rounded_number),
             Self::Object(fields) => fields.iter().find_map(|(_, value)| value.rounded_number()),
+        }
+    }
+
+    /// Undoes what a plugin's own JSON has done to the parts that it took over from `original`.
+    pub fn restore_form(&mut self, original: &Self) {
+        self.restore_order(original);
+        self.restore_digits(original);
+    }
+
+    /// New fields come last. An item follows the one that was at its index, or else the last.
+    fn restore_order(&mut self, original: &Self) {
+        match (self, original) {
+            (Self::Array(items), Self::Array(old)) => {
+                let old = old.iter().chain(old.last().into_iter().cycle());
+                (items.iter_mut().zip(old)).for_each(|(item, old)| item.restore_order(old));
+            }
+            (Self::Object(fields), Self::Object(old)) => {
+                let mut names = Vec::from_iter(old.iter().map(|(name, _)| &name[..]).zip(0..));
+                names.sort_unstable();
+                let index_of = |name: &str| {
+                    let found = names.binary_search_by_key(&name, |(name, _)| name);
+                    found.map_or(old.len(), |found| names[found].1)
+                };
+                fields.sort_by_key(|(name, _)| index_of(name));
+                for (name, field) in fields
+                    .iter_mut()
+                    .filter(|it| !matches!(it.1, Self::Scalar(_)))
+                {
+                    old.get(index_of(name))
+                        .inspect(|(_, old)| field.restore_order(old));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Gives each number that has only been rounded to a double the digits that it had.
+    fn restore_digits(&mut self, original: &Self) {
+        if original.rounded_number().is_none() {
+            return;
+        }
+        let double = |text: &str| text.parse::<f64>().ok().map(f64::to_bits);
+        let mut digits = BTreeMap::new();
+        original.clone().visit_numbers(&mut |text| {
+            // Two numbers with one double cannot be told apart.
+            let known = digits.entry(double(text)).or_insert(Some(*text));
+            known.take_if(|known| known != text);
+        });
+        self.visit_numbers(&mut |text| {
+            if let Some(Some(exact)) = digits.get(&double(text))
+                && decimal::is_rounded(exact)
+                && !decimal::is_rounded(text)
+            {
+                *text = exact;
+            }
+        });
+    }
+
+    fn visit_numbers(&mut self, visit: &mut impl FnMut(&mut &'a str)) {
+        match self {
+            Self::Scalar(text) if is_number(text) => visit(text),
+            Self::Scalar(_) => {}
+            Self::Array(items) => items.iter_mut().for_each(|it| it.visit_numbers(visit)),
+            Self::Object(fields) => fields.iter_mut().for_each(|it| it.1.visit_numbers(visit)),
+        }
+    }
+
+    /// Its text, if it is a number.
+    pub fn number(&self) -> Option<&'a str> {
+        match self {
+            Self::Scalar(text) if is_number(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub fn is_null(&self) -> bool {
+        matches!(self, Self::Scalar("null"))
+    }
+
+    /// How many arrays and objects lie around its innermost value.
+    pub fn depth(&self) -> usize {
+        match self {
+            Self::Scalar(_) => 0,
+            Self::Array(items) => 1 + items.iter().map(Self::depth).max().unwrap_or(0),
+            Self::Object(fields) => 1 + fields.iter().map(|it| it.1.depth()).max().unwrap_or(0),
         }
     }
 
@@ -205,6 +291,27 @@ mod tests {
                 Some(number)
             );
         }
+    }
+
+    #[test]
+    fn rounded_numbers_get_their_digits_back_unless_two_share_a_double() {
+        let original = json("[0.10000000000000000001, 2.00000000000000000001, 2, 3.50]");
+        let mut result = json(r#"{"a":[0.1,0.2],"b":2,"c":3.5}"#);
+        result.restore_form(&original);
+        assert_eq!(
+            result.compact(),
+            r#"{"a":[0.10000000000000000001,0.2],"b":2,"c":3.5}"#
+        );
+    }
+
+    #[test]
+    fn sorted_fields_get_their_order_back() {
+        let mut result = json(r#"{"a":[{"x":1,"y":2},{"x":3,"y":4}],"b":0,"c":5}"#);
+        result.restore_form(&json(r#"{"c":5,"a":[{"y":2,"x":1}]}"#));
+        assert_eq!(
+            result.compact(),
+            r#"{"c":5,"a":[{"y":2,"x":1},{"y":4,"x":3}],"b":0}"#
+        );
     }
 
     #[test]

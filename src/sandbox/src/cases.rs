@@ -50,6 +50,10 @@ pub fn run(library: &Library, admitted: &Admitted) -> Result<Vec<FixtureResult>,
                 let why = format!("it has more than {OPERATIONS_MAX} operations");
                 FixtureResult::not_run(case.name, why)
             }
+            _ if case.saves.len() > OPERATIONS_MAX => {
+                let why = format!("it has more than {OPERATIONS_MAX} documents");
+                FixtureResult::not_run(case.name, why)
+            }
             _ => library
                 .turns
                 .share(|| case.run(library, admitted))

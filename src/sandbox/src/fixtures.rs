@@ -1,6 +1,6 @@
 //! Fixtures: calls that the author of a plugin wrote down, with the answers that they expect.
 //!
-//! One JSON object each: `key`, `params`, and `siblings`, `incoming` or `operations`; `expect` says what comes of it. Judges
+//! One JSON object each: `key`, `params`, and `siblings`, `saves`, `incoming` or `operations`; `expect` says what comes of it. Judges
 //! answers only; no law is tried here.
 //!
 //! Invariant: a fixture that says nothing of what it expects is an error, not a success. Nor does one pass
@@ -10,6 +10,7 @@ use crate::call_log::CallLog;
 use crate::laws::outcome::{first_difference, shown};
 use crate::laws::written::{JsonBytes, WrittenSibling};
 use crate::library::{Admitted, Library};
+use crate::played_saves::{PlayedEnd, PlayedKey};
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::ancestry::assume_ancestor;
@@ -37,6 +38,8 @@ pub struct PreparedFixture {
     /// The parts of a write that it supplies, each with the lowest level that sees it.
     parts: Vec<&'static str>,
     has_ancestor: bool,
+    /// `from`, and then each `to`. With these, the question only names the key and the plugin.
+    pub(crate) saves: Vec<Bytes>,
     expect: Expect,
 }
 
@@ -67,6 +70,9 @@ impl PreparedFixture {
         let (question, listed) = question(&fixture, plugin)?;
         Ok(Self {
             parts: fixture.parts(),
+            saves: (fixture.from.iter().chain(fixture.saves.iter().flatten()))
+                .map(Document::bytes)
+                .collect::<Result<_, _>>()?,
             has_ancestor: fixture.ancestor.is_some(),
             name: fixture.name.unwrap_or_else(|| name.to_owned()),
             question,
@@ -83,6 +89,9 @@ impl PreparedFixture {
     ) -> Result<FixtureResult, MalformedFixture> {
         if let Some(why) = self.difference_from_node(admitted) {
             return Ok(FixtureResult::not_run(self.name.clone(), why));
+        }
+        if let [from, saves @ ..] = &self.saves[..] {
+            return self.play(library, admitted, from, saves);
         }
         let mut log = CallLog::default();
         let answer = library.answer_logged(&self.question, |lines| log.add(lines));
@@ -101,6 +110,61 @@ impl PreparedFixture {
             failure,
             log: log.into_lines(),
             host_failure: host_failure(&answer).cloned(),
+        })
+    }
+
+    fn play(
+        &self,
+        library: &Library,
+        admitted: &Admitted,
+        from: &Bytes,
+        saves: &[Bytes],
+    ) -> Result<FixtureResult, MalformedFixture> {
+        let (mut log, mut fuel, mut trouble) = (CallLog::default(), 0, None);
+        let ask = |question: &Question| {
+            let answer = library.answer_logged(question, |lines| log.add(lines));
+            fuel += answer.fuel().unwrap_or_else(|| question.allowance().fuel);
+            trouble = trouble.take().or_else(|| host_failure(&answer).cloned());
+            answer
+        };
+        let mut key = PlayedKey::new(&self.question, admitted, ask).map_err(malformed)?;
+        let failure = match (key.play(from, saves), &self.expect) {
+            (PlayedEnd::Unsteady(documents), _) => {
+                let [once, twice] = documents.map(|it| json_excerpt(&it));
+                Some(format!(
+                    "`finish` must leave a finished document unchanged, but it turns {once} into {twice}"
+                ))
+            }
+            (PlayedEnd::Merged(got), Expect::Merged(wanted))
+                if rejoin_json::read_alike(&got, &wanted.bytes()?) =>
+            {
+                None
+            }
+            (PlayedEnd::Siblings, Expect::KeepSiblings(true)) => None,
+            (PlayedEnd::Refused { number, why }, Expect::Refused(wanted))
+                if number == saves.len() && wanted.is_in(&why) =>
+            {
+                None
+            }
+            (end, expect) => Some(format!(
+                "expected {}, got {}",
+                wanted(expect, true),
+                match end {
+                    PlayedEnd::Merged(got) => format!("merged {}", json_excerpt(&got)),
+                    PlayedEnd::Refused { number: 0, why } =>
+                        format!("a refusal to store `from`: {why}"),
+                    PlayedEnd::Refused { number, why } =>
+                        format!("a refusal of save {number}: {why}"),
+                    PlayedEnd::Siblings | PlayedEnd::Unsteady(_) => "siblings".to_owned(),
+                }
+            )),
+        };
+        Ok(FixtureResult {
+            name: self.name.clone(),
+            fuel: Some(fuel),
+            failure,
+            log: log.into_lines(),
+            host_failure: trouble,
         })
     }
 
@@ -206,6 +270,9 @@ struct Fixture {
     is_document: bool,
     /// Applied in order by one actor, to the merged `siblings` if there are any.
     operations: Option<Vec<Document>>,
+    /// A document of a bucket that merges edits, and what several writers save who all start from it.
+    from: Option<Document>,
+    saves: Option<Vec<Document>>,
     expect: Expect,
 }
 
@@ -298,6 +365,14 @@ enum ExpectedCode {
 }
 
 impl ExpectedCode {
+    /// A refused save has no code of the plugin's, so the text is looked for in its message.
+    fn is_in(&self, message: &str) -> bool {
+        match self {
+            Self::Exactly(wanted) => message.contains(wanted),
+            Self::Any(is_refused) => *is_refused,
+        }
+    }
+
     fn matches(&self, code: &str) -> bool {
         match self {
             Self::Exactly(wanted) => wanted == code,
@@ -327,6 +402,14 @@ fn question(
         None => Bytes::from_static(b"key"),
     };
     let (ask, listed) = match (&fixture.siblings, &fixture.incoming, &fixture.operations) {
+        (None, None, None) if fixture.from.is_some() && fixture.saves.is_some() => {
+            (Ask::View(Bytes::new()), Vec::new())
+        }
+        _ if fixture.from.is_some() || fixture.saves.is_some() => {
+            return Err(malformed(
+                "give `from` and `saves` together, and no other input",
+            ));
+        }
         (siblings, None, Some(operations)) => {
             let siblings = siblings.iter().flatten().map(version);
             let ask = Ask::Apply {
@@ -362,7 +445,7 @@ fn question(
         (None, Some(incoming), None) => (validation(fixture, version(incoming)?)?, Vec::new()),
         _ => {
             return Err(malformed(
-                "give either `siblings` (for a resolver), `incoming` (for a validator) or `operations` (for a data type)",
+                "give either `from` and `saves`, or `siblings` (for a resolver), `incoming` (for a validator) or `operations` (for a data type)",
             ));
         }
     };

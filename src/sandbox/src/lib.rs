@@ -27,6 +27,7 @@ pub mod laws;
 pub mod library;
 pub mod local;
 mod offsets;
+mod played_saves;
 mod plugin_store;
 pub mod sample_run;
 pub mod script;

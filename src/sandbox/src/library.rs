@@ -743,6 +743,7 @@ impl Library {
         }
         let admitted = Admitted {
             digest,
+            is_finisher: plugin.finish.is_some() || description.script_finishes,
             description,
             roles: plugin.roles(),
             size_bytes,

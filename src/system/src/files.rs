@@ -43,13 +43,18 @@ pub fn make_folder(path: &Path) -> io::Result<()> {
 
 /// The folder in which this user's commands and local clusters share native code. `None` for a user without a home.
 pub fn native_cache() -> Option<PathBuf> {
+    Some(cache()?.join("native"))
+}
+
+/// The user's folder for what Rejoin can do without.
+pub fn cache() -> Option<PathBuf> {
     let folder = |name| {
         let path = PathBuf::from(std::env::var_os(name)?);
         // Configuration files hold text.
         (path.is_absolute() && path.to_str().is_some()).then_some(path)
     };
     let caches = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")))?;
-    Some(caches.join("rejoin/native"))
+    Some(caches.join("rejoin"))
 }
 
 /// Removes the permissions of group and others from a file or folder. Does not change a symbolic link.

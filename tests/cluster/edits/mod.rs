@@ -12,3 +12,4 @@ mod losses;
 mod partitions;
 mod requests;
 mod rules;
+mod three_way;

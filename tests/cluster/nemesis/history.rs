@@ -63,6 +63,11 @@ pub enum Record {
         key: String,
         history: crate::checker::saves::history::ListHistory,
     },
+    /// One key of `combinations::totals`: the number of its stored saves, or what is wrong with it.
+    Totals {
+        key: String,
+        verdict: Result<usize, String>,
+    },
     /// The log of one key of `combinations::documents`.
     Document {
         key: String,

@@ -583,6 +583,7 @@ fn answer(mood: &str, question: &Question) -> Answer {
             | Ask::Query { .. }
             | Ask::Parse(_)
             | Ask::Fit(_)
+            | Ask::Finish(_)
             | Ask::Upgrade { .. }
             | Ask::Review(_),
         ) => Answer::Failed(GuestFailure::WrongRole {

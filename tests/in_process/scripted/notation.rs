@@ -81,6 +81,7 @@ impl Names {
                 self.versions(siblings)
             ),
             Ask::Upgrade { .. } => "the resolver to upgrade a value".to_owned(),
+            Ask::Finish(_) => "the resolver to finish a document".to_owned(),
             Ask::Fit(_) => "the resolver whether a value fits".to_owned(),
             Ask::Parse(_) => "the resolver to parse a value".to_owned(),
             Ask::Review(write) => format!("the validator about a {}", write.action.name()),

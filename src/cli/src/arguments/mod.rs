@@ -380,6 +380,12 @@ pub enum BucketCommand {
     /// List the existing keys that a validator would refuse, before it is bound. Changes nothing.
     #[command(example = "rejoin bucket validate carts --plugin cart-validator")]
     Validate(bucket::Validate),
+    /// Pass all documents of a bucket with edits through its rule's `upgrade` and `finish`. If it is stopped, run it again to go on.
+    #[command(example = "rejoin bucket upgrade lists")]
+    Upgrade {
+        /// The bucket's name.
+        bucket: String,
+    },
 }
 
 #[derive(Debug, Subcommand)]

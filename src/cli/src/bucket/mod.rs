@@ -1,6 +1,7 @@
 //! `rejoin bucket`.
 
 pub mod conflicts;
+mod upgrade;
 pub(crate) mod views;
 
 use crate::arguments::bucket::{GuestLimit, ack_choice, quorum_choice};
@@ -41,6 +42,9 @@ pub async fn run(command: BucketCommand, server: &Server) -> anyhow::Result<()> 
         }
         BucketCommand::Conflicts(arguments) => {
             conflicts::conflicts(arguments, &connection, format).await?
+        }
+        BucketCommand::Upgrade { bucket } => {
+            upgrade::run(describe(bucket, &connection).await?, &connection, server).await?
         }
         BucketCommand::Validate(arguments) => {
             conflicts::validate(arguments, &connection, format).await?

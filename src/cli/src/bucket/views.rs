@@ -20,6 +20,7 @@ views! {
         #[serde(flatten)]
         properties: PropertiesView = PropertiesView::of(Some(bucket), names),
         validator_level: Option<String> = non_empty(&bucket.validator_level),
+        ordered_rule: Option<String> = non_empty(&bucket.ordered_rule),
         transition: Option<TransitionView> = bucket.transition.as_ref().map(TransitionView::new),
         incident: Option<IncidentView> = bucket.incident.as_ref().map(IncidentView::new),
         usage: Option<UsageView> = bucket.usage.as_ref().map(UsageView::new),
@@ -211,6 +212,9 @@ impl Display for BucketView {
                 _ => "",
             };
             writeln!(f, "validator level: {}{limit}", one_line(level))?;
+        }
+        if let Some(rule) = &self.ordered_rule {
+            writeln!(f, "saves need a majority, because of `{}`", one_line(rule))?;
         }
         if let Some(usage) = &self.usage {
             writeln!(f, "usage: {usage}")?;

@@ -21,3 +21,10 @@ pub struct DataType {
     /// Whether each operation has its request id as actor, so that any retry counts once.
     pub is_exact: bool,
 }
+
+/// What the resolver of a bucket that merges edits does to each write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct DocumentHooks {
+    pub upgrades: bool,
+    pub finishes: bool,
+}

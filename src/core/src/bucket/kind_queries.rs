@@ -43,6 +43,13 @@ impl Properties {
         })
     }
 
+    /// The name of something in its rule that makes each save a three-way merge, in the order of a vote.
+    pub fn ordered_rule(&self) -> Option<&'static str> {
+        (self.layout()?.ordered_rule())
+            .or(self.hooks.finishes.then_some("finish"))
+            .or(self.hooks.upgrades.then_some("upgrade"))
+    }
+
     pub fn is_typed(&self) -> bool {
         self.data_type().is_some()
     }

@@ -38,13 +38,13 @@ pub mod zones;
 pub use activation::MergeOff;
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
-pub use kind::{BucketKind, DataType};
+pub use kind::{BucketKind, DataType, DocumentHooks};
 pub use level::ValidatorLevel;
 
 use activation::{Activation, Retention, RetentionError};
 use feed::{FeedLimitError, FeedLimits};
 use transition::Transition;
-use zones::{ZoneError, Zoning};
+use zones::{QuorumScope, ZoneError, Zoning};
 
 /// When a write counts as accepted by one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,6 +103,8 @@ pub struct Properties {
     /// The transition from earlier N, R or W. The catalog starts it on an edit; the caller does not set it.
     pub transition: Option<Box<Transition>>,
     pub kind: BucketKind,
+    /// Copied from the resolver, like the layout.
+    pub hooks: DocumentHooks,
     /// Keys are placed by their part before it; none: by all their bytes. Fixed when the bucket is created.
     pub collection_separator: Option<Separator>,
     /// Each caller has request ids of its own. Fixed when the bucket is created.
@@ -148,6 +150,7 @@ impl Default for Properties {
             transition: None,
             ancestors: 0,
             kind: BucketKind::Values,
+            hooks: DocumentHooks::default(),
             collection_separator: None,
             has_caller_ids: false,
             feed: None,
@@ -213,6 +216,10 @@ pub enum PropertiesError {
     KeepExpiryWithoutType,
     #[error("a bucket that merges edits cannot have {0}; leave that or `edits` out")]
     NotWithEdits(&'static str),
+    #[error(
+        "the bucket's rule has `{0}`, which needs all saves of a key in one order, so the quorum cannot be local; use the global quorum"
+    )]
+    OrderedWithLocalQuorum(&'static str),
     #[error(transparent)]
     Retention(#[from] RetentionError),
     #[error(transparent)]
@@ -256,6 +263,7 @@ impl Properties {
         }
         self.check_type()?;
         self.check_zoning()?;
+        self.check_order(self.zoning.quorum)?;
         if self.merge_on_put && self.policy == Policy::Siblings {
             return Err(PropertiesError::NothingToMerge);
         }
@@ -274,6 +282,16 @@ impl Properties {
             }
             None => Ok(()),
         }
+    }
+
+    /// Zones that vote separately would each have their own sum.
+    pub fn check_order(&self, quorum: QuorumScope) -> Result<(), PropertiesError> {
+        if quorum == QuorumScope::Local
+            && let Some(rule) = self.ordered_rule()
+        {
+            return Err(PropertiesError::OrderedWithLocalQuorum(rule));
+        }
+        Ok(())
     }
 
     /// Checks a quorum that a request asks for instead of the bucket's.
@@ -378,6 +396,11 @@ impl Properties {
     /// Whether its validator must see the key's previous value, which makes every write a guarded one.
     pub fn needs_previous(&self) -> bool {
         self.sees_writes() && self.validator_mode == ValidatorMode::Enforce
+    }
+
+    /// Whether every write depends on what is stored, because of the validator or of the rule.
+    pub fn guards_writes(&self) -> bool {
+        self.needs_previous() || self.ordered_rule().is_some()
     }
 
     /// The plugins that a node must have to serve this bucket.

@@ -6,7 +6,7 @@ use super::activation::{Activation, Retention};
 use super::binding::decode_flag;
 use super::feed::FeedLimits;
 use super::guests::Granted;
-use super::kind::{BucketKind, DataType};
+use super::kind::{BucketKind, DataType, DocumentHooks};
 use super::transition::Transition;
 use super::zones::Zoning;
 use super::{Ack, Binding, Policy, Properties, ValidatorLevel, ValidatorMode};
@@ -43,6 +43,7 @@ impl Properties {
         self.write_tokens != Some(false)
             && self.keep_request_ids_ms.is_none()
             && !self.activation.has_rollback()
+            && self.ordered_rule().is_none()
     }
 
     pub fn encode(&self, writer: &mut Writer) {
@@ -134,6 +135,7 @@ impl Properties {
         let mut properties = Self {
             n,
             zoning: Zoning::default(),
+            hooks: DocumentHooks::default(),
             r,
             w,
             ack,

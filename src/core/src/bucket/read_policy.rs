@@ -28,6 +28,7 @@ impl ReadPolicy {
             activation: _,
             // Fixed for a generation, apart from a layout, which follows from the resolver.
             kind: _,
+            hooks: _,
             collection_separator: _,
             has_caller_ids: _,
             // They decide which replicas are asked, or what a write stores.

@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use rejoin_edits::Layout;
 
-const LAST_TAG: u8 = 22;
+const LAST_TAG: u8 = 23;
 
 impl Properties {
     pub fn encode_tagged(&self, writer: &mut Writer) {
@@ -91,6 +91,7 @@ impl Properties {
                     writer.byte(past.is_rolled_back.into());
                 }
             }
+            23 => writer.raw(&[self.hooks.upgrades.into(), self.hooks.finishes.into()]),
             _ => {}
         }
     }
@@ -147,6 +148,10 @@ impl Properties {
                     past.is_rolled_back = decode_flag(reader)?;
                 }
             }
+            23 => {
+                self.hooks.upgrades = decode_flag(reader)?;
+                self.hooks.finishes = decode_flag(reader)?;
+            }
             _ => return Err(DecodeError::Malformed("the tag of a bucket's field")),
         }
         Ok(())
@@ -186,7 +191,7 @@ fn decode_kind(reader: &mut Reader) -> Result<BucketKind, DecodeError> {
 mod tests {
     use super::*;
     use crate::bucket::zones::QuorumScope;
-    use crate::bucket::{GuestLimits, MergeOff, ValidatorLevel, ValidatorMode};
+    use crate::bucket::{DocumentHooks, GuestLimits, MergeOff, ValidatorLevel, ValidatorMode};
     use crate::names::Digest;
     use bytes::Bytes;
 
@@ -199,7 +204,7 @@ mod tests {
     #[test]
     fn stored_fields_keep_their_bytes_and_those_of_a_later_release_are_left() {
         const STORED: &[u8] = b"\x01\x05\x05\x02\x02\0\0\x14\x01\0\x15\x02\xe8\x07";
-        const LATER: &[u8] = b"\x17\x01\x07";
+        const LATER: &[u8] = b"\x18\x01\x07";
         let properties = Properties {
             n: 5,
             write_tokens: Some(false),
@@ -210,6 +215,22 @@ mod tests {
         let mut reader = Reader::new([STORED, LATER].concat().into());
         assert_eq!(Properties::decode_tagged(&mut reader), Ok(properties));
         assert_eq!(reader.rest(), LATER);
+    }
+
+    #[test]
+    fn hooks_are_stored_as_two_flags() {
+        let finishing = Properties {
+            kind: BucketKind::Edits(Layout::Auto.into()),
+            hooks: DocumentHooks {
+                upgrades: false,
+                finishes: true,
+            },
+            ..Properties::default()
+        };
+        assert!(!finishing.fits_packed_row());
+        assert!(encoded(&finishing).ends_with(b"\x17\x02\0\x01"));
+        let mut reader = Reader::new(encoded(&finishing));
+        assert_eq!(Properties::decode_tagged(&mut reader), Ok(finishing));
     }
 
     #[test]
@@ -260,6 +281,7 @@ mod tests {
             ttl_ms: Some(700),
             keeps_expiry: true,
             write_tokens: Some(true),
+            hooks: DocumentHooks::default(),
             keep_request_ids_ms: Some(600),
             generation: 4,
             retention: Retention {

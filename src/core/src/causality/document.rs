@@ -28,16 +28,56 @@ pub fn joined(object: &Object, rule: Option<u64>, wall_ms: u64) -> Result<Docume
     joined_with_voided(object, rule, wall_ms).map(|(document, _)| document)
 }
 
-/// The same, with the changes that the join voids.
+/// The same, with the changes that the join voids. Of several lineages, it is the latest that has a document.
 pub fn joined_with_voided(
     object: &Object,
     rule: Option<u64>,
     wall_ms: u64,
 ) -> Result<(Document<'_>, Vec<LostChange>), Damaged> {
+    let mut deleted = None;
+    for lineage in lineages(&inputs(object, wall_ms)) {
+        let joined = join(&lineage, rule)?;
+        if joined.0.exists() {
+            return Ok(joined);
+        }
+        deleted.get_or_insert(joined);
+    }
+    let mut joined = deleted.unwrap_or_default();
+    joined.0.follow_rule(rule);
+    Ok(joined)
+}
+
+/// Whether the key has concurrent values that are never joined, because a three-way save has missed one of them.
+pub fn has_rival_lineages(object: &Object, wall_ms: u64) -> bool {
+    let mut lineages = object.live(wall_ms).map(lineage_of);
+    (lineages.next()).is_some_and(|first| lineages.any(|other| other != first))
+}
+
+fn lineage_of(version: &Version) -> Option<u64> {
+    version.stamps.as_ref()?.summary().lineage
+}
+
+/// The inputs that can be joined with each other, in their order.
+fn lineages<'v>(inputs: &[(Dot, &'v Version)]) -> Vec<Vec<&'v Version>> {
+    let mut all: Vec<Vec<&Version>> = Vec::new();
+    for (_, version) in inputs {
+        match all
+            .iter_mut()
+            .find(|it| lineage_of(it[0]) == lineage_of(version))
+        {
+            Some(lineage) => lineage.push(version),
+            None => all.push(vec![version]),
+        }
+    }
+    all
+}
+
+fn join<'v>(
+    lineage: &[&'v Version],
+    rule: Option<u64>,
+) -> Result<(Document<'v>, Vec<LostChange>), Damaged> {
     let mut voided = Vec::new();
-    let mut documents = inputs(object, wall_ms)
-        .into_iter()
-        .map(|(_, version)| load(version));
+    let mut documents = lineage.iter().map(|version| load(version));
     let mut joined = documents.next().transpose()?.unwrap_or_default();
     joined.follow_rule(rule);
     for document in documents {
@@ -95,6 +135,8 @@ pub struct DocumentVariants {
     pub versions: Vec<Version>,
     /// They show something that the resolver has chosen for an earlier save.
     pub has_choices: bool,
+    /// They come from several lineages, so no rule may choose among their fields.
+    pub are_whole: bool,
 }
 
 /// The variants with all concurrent values, whatever a resolver has chosen among them. The first has the latest.
@@ -109,8 +151,22 @@ pub fn variants_under(
     rule: impl Fn() -> Option<u64>,
     wall_ms: u64,
 ) -> Result<DocumentVariants, Damaged> {
-    let inputs = inputs(object, wall_ms);
-    let Some((_, latest)) = inputs.iter().find(|(_, version)| !version.is_tombstone()) else {
+    let mut all = DocumentVariants::default();
+    for lineage in lineages(&inputs(object, wall_ms)) {
+        let own = variants_of(&lineage, layout, &rule)?;
+        all.are_whole |= !all.versions.is_empty() && !own.versions.is_empty();
+        all.has_choices |= own.has_choices;
+        all.versions.extend(own.versions);
+    }
+    Ok(all)
+}
+
+fn variants_of(
+    inputs: &[&Version],
+    layout: &Layout,
+    rule: impl Fn() -> Option<u64>,
+) -> Result<DocumentVariants, Damaged> {
+    let Some(latest) = inputs.iter().find(|version| !version.is_tombstone()) else {
         return Ok(DocumentVariants::default());
     };
     let plain = Version {
@@ -125,9 +181,10 @@ pub fn variants_under(
         return Ok(DocumentVariants {
             versions: vec![plain],
             has_choices: summary.has_conflict,
+            are_whole: false,
         });
     }
-    let mut document = joined(object, rule(), wall_ms)?;
+    let (mut document, _) = join(inputs, rule())?;
     let Some(view) = document.view(layout) else {
         return Ok(DocumentVariants::default());
     };
@@ -154,5 +211,6 @@ pub fn variants_under(
     Ok(DocumentVariants {
         versions: variants,
         has_choices: view.has_choices(),
+        are_whole: false,
     })
 }

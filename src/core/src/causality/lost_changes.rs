@@ -5,17 +5,26 @@
 use super::document;
 use super::object::Object;
 use super::version::Version;
-use rejoin_edits::{Layout, LostChange};
+use rejoin_edits::{Layout, LostChange, MergeSteps};
 use rejoin_json::Json;
 use std::collections::BTreeSet;
 
 const CONTENT_TYPE: &str = "application/vnd.rejoin.lost-changes+json";
+pub const STEPS_CONTENT_TYPE: &str = "application/vnd.rejoin.merge-steps+json";
 
 /// The input for the merge log. None if nothing was lost.
 pub fn note(lost: &[LostChange], wall_ms: u64) -> Option<Version> {
     (!lost.is_empty()).then(|| Version {
         content_type: CONTENT_TYPE.to_owned(),
         ..Version::value(LostChange::encode_all(lost), wall_ms)
+    })
+}
+
+/// The input that says what a three-way save has done. None if it has done nothing of note.
+pub fn steps_note(steps: &MergeSteps, wall_ms: u64) -> Option<Version> {
+    (!steps.0.is_empty()).then(|| Version {
+        content_type: STEPS_CONTENT_TYPE.to_owned(),
+        ..Version::value(steps.encode(), wall_ms)
     })
 }
 

@@ -16,6 +16,8 @@ use crate::reconcile::question::{canonical, canonical_siblings};
 use crate::reconcile::siblings::Siblings;
 use crate::reconcile::verdict::{Verdict, last_write_wins};
 
+const RIVAL_LINEAGES: &str = "one of these documents was saved in the order of a vote, without the other, so they are not merged";
+
 /// The values of a key, and how they came about.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShownValues {
@@ -40,6 +42,10 @@ impl<'a> PolicyStep<'a> {
         if let Some(layout) = properties.layout() {
             let rule = || properties.choosing_rule();
             return match document::variants_under(object, layout, rule, wall_ms) {
+                Ok(variants) if variants.are_whole => {
+                    let reason = RIVAL_LINEAGES.to_owned();
+                    show(canonical(variants.versions), Resolved::Siblings { reason })
+                }
                 Ok(variants) if variants.versions.len() > 1 => {
                     Self::among(canonical(variants.versions), properties, wall_ms)
                 }

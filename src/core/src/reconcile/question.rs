@@ -55,6 +55,8 @@ pub enum Ask {
         value: Box<Version>,
         must_merge: bool,
     },
+    /// The document to store, by the resolver's `finish`. Answered like `View`.
+    Finish(Box<UnfinishedSave>),
     /// A value that a client writes, or that a resolver merged.
     Validate(Version),
     /// The same for a validator that sees whole writes. Answered like `Validate`.
@@ -73,6 +75,21 @@ pub enum Ask {
     Query { state: Bytes, query: Bytes },
     /// Whether a client could have written this value, by the resolver's `editor`. Answered like `Validate`.
     Parse(Bytes),
+}
+
+/// The documents of a three-way save, in the current format. One that does not exist is `{}`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnfinishedSave {
+    pub merged: Bytes,
+    pub stored: Bytes,
+    pub from: Bytes,
+    pub to: Bytes,
+}
+
+impl UnfinishedSave {
+    pub fn documents(&self) -> [&Bytes; 4] {
+        [&self.merged, &self.stored, &self.from, &self.to]
+    }
 }
 
 impl Question {
@@ -109,6 +126,7 @@ impl Question {
             Ask::Resolve(_)
             | Ask::Fit(_)
             | Ask::Upgrade { .. }
+            | Ask::Finish(_)
             | Ask::Validate(_)
             | Ask::Review(_)
             | Ask::View(_)
@@ -128,6 +146,7 @@ impl Question {
             Ask::Resolve(siblings) => input_bytes(siblings),
             Ask::Validate(version) => version.size_bytes(),
             Ask::Upgrade { value, .. } => 2 * value.size_bytes(),
+            Ask::Finish(save) => save.documents().map(Bytes::len).iter().sum(),
             Ask::Review(write) => write.size_bytes(),
             Ask::Apply {
                 siblings,

@@ -101,6 +101,7 @@ pub fn answer(question: &Question, timeout_ms: u64, rng: &mut ChaCha8Rng) -> Opt
         | Ask::Query { .. }
         | Ask::Parse(_)
         | Ask::Fit(_)
+        | Ask::Finish(_)
         | Ask::Upgrade { .. }
         | Ask::Review(_) => Answer::Failed(wrong_role(digest, "updater")),
     };

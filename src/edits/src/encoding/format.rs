@@ -1,9 +1,9 @@
 //! What the writer and the reader of stamps agree on.
 
 use crate::deferral::Deferral;
-use crate::layout::Members;
 use crate::node::FieldNode;
 use crate::seen::{SaveActor, SaveDot};
+use crate::split::Members;
 use rejoin_json::Json;
 use std::collections::BTreeMap;
 
@@ -19,6 +19,8 @@ pub const HAS_RULE: u8 = 4;
 pub const IS_DECIDED: u8 = 8;
 /// The fingerprint of the stored JSON follows, after the rule.
 pub const HAS_FINGERPRINT: u8 = 16;
+/// The number of a lineage follows, after the fingerprint.
+pub const HAS_LINEAGE: u8 = 32;
 
 // The flags of a node.
 /// It is the next member of its container's JSON. Otherwise its name follows.
@@ -58,6 +60,7 @@ pub struct StampsHeader {
     pub is_renewed: bool,
     /// Whose choices the document has.
     pub rule: Option<u64>,
+    pub lineage: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,6 +87,8 @@ pub struct Summary {
     pub decided_by: Option<u64>,
     /// That of the stored JSON. The first format has none.
     pub fingerprint: Option<u64>,
+    /// Names the last three-way save in its history. Only versions with the same one can be joined.
+    pub lineage: Option<u64>,
     /// The actors of its stamps and deferred saves, in ascending order. No clock may forget them.
     pub actors: Vec<SaveActor>,
 }

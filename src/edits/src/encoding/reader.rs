@@ -4,17 +4,16 @@
 
 use super::format::{
     ADD, AS_SHOWN, AS_TEXT, Damaged, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE,
-    HAS_CONFLICT, HAS_FINGERPRINT, HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION,
+    HAS_CONFLICT, HAS_FINGERPRINT, HAS_INTENTS, HAS_LINEAGE, HAS_MOVE, HAS_RULE, INHERITS_ADDITION,
     INHERITS_VALUE, IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
     ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader, Summary, shown_members,
 };
 use crate::deferral::Deferral;
-use crate::layout::Name;
-use crate::layout::Split;
 use crate::node::{
     Addition, FieldNode, FieldValue, GROUND, Intent, MemberMove, RuleChoice, Stamp, find,
 };
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
+use crate::split::{Name, Split};
 use rejoin_json::{DEPTH_MAX, Json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -34,6 +33,7 @@ pub fn summary(stamps: &[u8]) -> Result<Summary, Damaged> {
         has_conflict: flags & HAS_CONFLICT != 0,
         decided_by: header.rule.filter(|_| flags & IS_DECIDED != 0),
         fingerprint,
+        lineage: header.lineage,
         actors: actors
             .iter()
             .filter(|(_, saves)| *saves > 0)
@@ -86,16 +86,15 @@ impl<'a> Reader<'a> {
             .byte()
             .filter(|format| [FIRST_FORMAT, FORMAT].contains(format))?;
         let flags = self.byte()?;
+        let mut number_if = |flag| match flags & flag {
+            0 => Some(None),
+            _ => self.number().map(Some),
+        };
+        let (rule, fingerprint) = (number_if(HAS_RULE)?, number_if(HAS_FINGERPRINT)?);
         let header = StampsHeader {
             is_renewed: format == FORMAT,
-            rule: match flags & HAS_RULE {
-                0 => None,
-                _ => Some(self.number()?),
-            },
-        };
-        let fingerprint = match flags & HAS_FINGERPRINT {
-            0 => None,
-            _ => Some(self.number()?),
+            rule,
+            lineage: number_if(HAS_LINEAGE)?,
         };
         Some((header, flags, fingerprint))
     }

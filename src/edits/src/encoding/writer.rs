@@ -2,15 +2,15 @@
 
 use super::format::{
     ADD, AS_SHOWN, AS_TEXT, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE, HAS_CONFLICT,
-    HAS_FINGERPRINT, HAS_INTENTS, HAS_MOVE, HAS_RULE, INHERITS_ADDITION, INHERITS_VALUE,
-    IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED,
+    HAS_FINGERPRINT, HAS_INTENTS, HAS_LINEAGE, HAS_MOVE, HAS_RULE, INHERITS_ADDITION,
+    INHERITS_VALUE, IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED,
     ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader, StoredDocument, saves,
     shown_members,
 };
 use crate::deferral::Deferral;
-use crate::layout::Split;
 use crate::node::{Addition, FieldNode, FieldValue, GROUND, Intent, Stamp, dots};
 use crate::seen::{SaveActor, SaveDot, SeenSaves};
+use crate::split::Split;
 use crate::view::View;
 use rejoin_json::Json;
 use std::collections::BTreeMap;
@@ -60,11 +60,12 @@ pub fn encode<'a>(
                 | flag(has_conflict, HAS_CONFLICT)
                 | flag(rule.is_some(), HAS_RULE)
                 | flag(is_decided, IS_DECIDED)
-                | flag(fingerprint.is_some(), HAS_FINGERPRINT),
+                | flag(fingerprint.is_some(), HAS_FINGERPRINT)
+                | flag(header.lineage.is_some(), HAS_LINEAGE),
         ],
         saves: [GROUND].into_iter().chain(saves.keys().copied()).collect(),
     };
-    for number in rule.into_iter().chain(fingerprint) {
+    for number in rule.into_iter().chain(fingerprint).chain(header.lineage) {
         writer.number(number);
     }
     writer.saves(clock, &saves);

@@ -345,14 +345,7 @@ fn number(variable: &str) -> Option<u64> {
 
 #[test]
 fn every_edit_holds_in_fresh_seeds() {
-    let now = UNIX_EPOCH.elapsed().unwrap().as_micros() as u64;
-    let (base, count) = match number("REJOIN_SEED") {
-        Some(seed) => (seed, 1),
-        None => (
-            number("REJOIN_SEED_BASE").unwrap_or(now),
-            number("REJOIN_SEEDS").unwrap_or(SEEDS),
-        ),
-    };
+    let (base, count) = seeds(SEEDS);
     let failures = Vec::from_iter((0..count).filter_map(|index| {
         let seed = base.wrapping_add(index);
         let world = World::new(seed, Mutant::None);
@@ -396,5 +389,17 @@ fn variants_without_deferral_or_own_dots_are_caught() {
                 missing.is_empty()
             });
         assert!(is_caught, "{mutant:?} never had {missing:?}");
+    }
+}
+
+/// The first seed, and how many there are.
+pub fn seeds(count_default: u64) -> (u64, u64) {
+    let now = UNIX_EPOCH.elapsed().unwrap().as_micros() as u64;
+    match number("REJOIN_SEED") {
+        Some(seed) => (seed, 1),
+        None => (
+            number("REJOIN_SEED_BASE").unwrap_or(now),
+            number("REJOIN_SEEDS").unwrap_or(count_default),
+        ),
     }
 }

@@ -18,4 +18,8 @@ mod order;
 mod replica;
 mod results;
 mod stored;
+mod three_way;
+#[allow(dead_code, reason = "the simulator uses the rest")]
+#[path = "../../../../tests/checker/totals/mod.rs"]
+mod totals;
 mod twins;

@@ -3,8 +3,8 @@
 //! Invariant: each step loads and stores it, and checks that the stored form loses nothing.
 
 use rejoin_edits::{
-    Document, DocumentEdit, DocumentError, Layout, LostChange, Save, SaveActor, SaveDot, Saved,
-    SeenSaves, StoredDocument,
+    Document, DocumentEdit, DocumentError, Layout, LostChange, MergeScratch, OrderedEdit, Save,
+    SaveActor, SaveDot, Saved, SeenSaves, StoredDocument,
 };
 use rejoin_json::Json;
 
@@ -137,6 +137,56 @@ impl Replica {
         self.stored = store(document, &self.layout);
         base.documents = Vec::from_iter(to.map(str::to_owned));
         saved
+    }
+
+    /// Makes a three-way save, after which the writer goes on from `to`. `finish` gets the merged document, and its rival if it has one.
+    pub fn save_in_order(
+        &mut self,
+        base: &mut Base,
+        to: &str,
+        upgrade: impl Fn(&str) -> String,
+        finish: impl FnOnce(String, Option<String>) -> String,
+    ) -> Result<Saved, DocumentError> {
+        self.now_ms += 60_000;
+        let stored = self.stored.value.as_deref().map(&upgrade);
+        let (from, new) = (base.documents.first().map(|it| upgrade(it)), upgrade(to));
+        let sides = stored
+            .iter()
+            .zip(&from)
+            .next()
+            .map(|(stored, from)| [json(stored), json(from)]);
+        let scratch = MergeScratch::default();
+        let mut document = self.load();
+        let counter = document.clock().clock.get(&self.actor).unwrap_or(&0) + 1;
+        let dot = SaveDot {
+            actor: self.actor,
+            counter,
+        };
+        let save = Save {
+            dot,
+            at_ms: self.now_ms,
+            seen: &base.seen,
+            has_rule_changed: false,
+            is_ordered: true,
+        };
+        let edit = OrderedEdit {
+            stored_and_from: sides.as_ref().map(<[_; 2]>::each_ref),
+            to: &json(&new),
+            is_from_defaults: base.seen == SeenSaves::default(),
+            supplied: &[],
+        };
+        let (saved, rival) = document.save_in_order(save, edit, &self.layout, &scratch)?;
+        let seen = document.seen_after(base.seen.clone(), dot);
+        let merged = store(document, &self.layout);
+        let finished = finish(merged.value.clone().unwrap(), rival.map(|it| it.compact()));
+        let mut document = load(&merged);
+        document.amend((dot, self.now_ms), &json(&finished), &self.layout)?;
+        self.stored = store(document, &self.layout);
+        *base = Base {
+            documents: vec![to.to_owned()],
+            seen,
+        };
+        Ok(saved)
     }
 
     /// Saves as a writer who is up to date.

@@ -23,6 +23,7 @@ impl Caller<'_> {
             Ask::Upgrade { value, must_merge } => {
                 Ok(self.current_format(question, value, *must_merge))
             }
+            Ask::Finish(save) => self.finish(question, save),
             Ask::Validate(incoming) => self.review(
                 question,
                 &ReviewedWrite::new(WriteAction::Check, incoming.clone()),

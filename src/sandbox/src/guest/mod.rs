@@ -14,6 +14,7 @@ mod declared_limits;
 mod dispatch;
 mod exactness;
 mod failure;
+mod finishing;
 mod host;
 pub mod library_calls;
 mod pauses;

@@ -13,10 +13,10 @@ use super::wit_types::{
 };
 use crate::engine::GuestEngine;
 use crate::fit::FitTest;
-use crate::guest::wit_types::UpgradeGiven;
+use crate::guest::wit_types::{FinishGiven, FinishTaken, UpgradeGiven};
 use crate::script_code::SHARED;
 use crate::upload_error::UploadError;
-use rejoin_core::bucket::ValidatorLevel;
+use rejoin_core::bucket::{DocumentHooks, ValidatorLevel};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_edits::Layout;
@@ -57,6 +57,8 @@ pub struct Admitted {
     pub native_bytes: usize,
     /// It upgrades siblings before it resolves them.
     pub is_upcaster: bool,
+    /// It has `finish`, for the documents of a bucket that merges edits.
+    pub is_finisher: bool,
     /// It defines a data type: operations and a view.
     pub is_updater: bool,
     /// As a data type it answers queries.
@@ -71,6 +73,13 @@ impl Admitted {
     /// Whether it is known to convert old formats.
     pub fn upgrades(&self) -> bool {
         self.is_upcaster || self.description.script_upgrades == Some(true)
+    }
+
+    pub fn hooks(&self) -> DocumentHooks {
+        DocumentHooks {
+            upgrades: self.upgrades(),
+            finishes: self.is_finisher,
+        }
     }
 }
 
@@ -90,6 +99,7 @@ pub(crate) struct Plugin {
     pub(super) resolve: Option<ComponentExportIndex>,
     pub(super) validate: Option<ComponentExportIndex>,
     pub(crate) upgrade: Option<ComponentExportIndex>,
+    pub(crate) finish: Option<ComponentExportIndex>,
     pub(crate) updater: Option<UpdaterExports>,
     pub(crate) querier: Option<QuerierExports>,
     pub(crate) fingerprint: Option<ComponentExportIndex>,
@@ -183,6 +193,7 @@ impl Plugin {
             resolve,
             validate: find("plugin/validator", "validate"),
             upgrade: find("upcaster/upcaster", "upgrade"),
+            finish: find("finisher/finisher", "finish"),
             updater,
             querier,
             fingerprint: find("library/equality", "fingerprint"),
@@ -220,6 +231,9 @@ impl Plugin {
         }
         if let Some(upgrade) = &self.upgrade {
             at = shape::<UpgradeGiven, (Vec<u8>,)>(at, upgrade, "upcaster.upgrade")?;
+        }
+        if let Some(finish) = &self.finish {
+            at = shape::<FinishGiven, FinishTaken>(at, finish, "finisher.finish")?;
         }
         if let Some(updater) = &self.updater {
             at = shape::<ApplyGiven, ApplyTaken>(at, &updater.apply, "updater.apply")?;

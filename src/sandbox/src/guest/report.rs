@@ -115,6 +115,8 @@ pub struct Description {
     pub script_sizes: Option<Vec<usize>>,
     /// From a script's extra `script-upgrade`: whether values pass through its `upgrade`. A stored script may lack it.
     pub script_upgrades: Option<bool>,
+    /// From a script's extra `script-finish`: whether it exports `finish`.
+    pub script_finishes: bool,
     /// From a script's extra `script-engine`: the generation of its runtime and rules. 0 if it lacks that.
     pub script_engine: u32,
     /// From a script's extra `script-fit`. A stored script may lack it, and one with `upgrade` always does.
@@ -182,6 +184,7 @@ impl From<DescriptionTaken> for Description {
             script_upgrades: script_texts("script-upgrade")
                 .next()
                 .map(|text| text == "yes"),
+            script_finishes: script_texts("script-finish").next().is_some(),
             script_fit: script_texts("script-fit").find_map(|summary| FitTest::parse(&summary)),
             layout: extra("fields").map(Layout::parse),
             fixtures: script_texts("fixture").collect(),

@@ -37,6 +37,10 @@ impl<'a> ExtraGiven<'a> {
     }
 }
 
+/// `finisher.finish`: key, merged, stored, base, to, params.
+pub(crate) type FinishGiven<'a> = (&'a [u8], &'a [u8], &'a [u8], &'a [u8], &'a [u8], &'a [u8]);
+pub(crate) type FinishTaken = (Result<Vec<u8>, String>,);
+
 /// `upcaster.upgrade`: key, value, params.
 pub(crate) type UpgradeGiven<'a> = (&'a [u8], &'a [u8], &'a [u8]);
 

@@ -15,6 +15,7 @@ use wit_parser::Resolve;
 
 const CONTRACT: &str = include_str!("../../wit/v1/plugin.wit");
 const UPCASTER: &str = include_str!("../../wit/upcaster-v1/plugin.wit");
+const FINISHER: &str = include_str!("../../wit/finisher-v1/plugin.wit");
 const UPDATER: &str = include_str!("../../wit/updater-v1/plugin.wit");
 const QUERY: &str = include_str!("../../wit/query-v1/plugin.wit");
 const LIBRARY: &str = include_str!("../../wit/library-v1/plugin.wit");
@@ -28,14 +29,15 @@ pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
     let exports = exports(module)?;
     check_imports(module, &exports)?;
     let mut worlds = vec![(CONTRACT, world(&exports)?)];
-    if exports.iter().any(|name| name.contains("rejoin:upcaster/")) {
-        worlds.push((UPCASTER, "upcaster-plugin"));
-    }
-    if exports.iter().any(|name| name.contains("rejoin:updater/")) {
-        worlds.push((UPDATER, "updater-plugin"));
-    }
-    if exports.iter().any(|name| name.contains("rejoin:query/")) {
-        worlds.push((QUERY, "querier-plugin"));
+    for (package, source, world) in [
+        ("rejoin:upcaster/", UPCASTER, "upcaster-plugin"),
+        ("rejoin:finisher/", FINISHER, "finisher-plugin"),
+        ("rejoin:updater/", UPDATER, "updater-plugin"),
+        ("rejoin:query/", QUERY, "querier-plugin"),
+    ] {
+        if exports.iter().any(|name| name.contains(package)) {
+            worlds.push((source, world));
+        }
     }
     worlds.extend(library_world(&exports).map(|world| (LIBRARY, world)));
     let plain = without_world(module)?;

@@ -34,6 +34,7 @@ impl Name {
             | Ask::Review(_)
             | Ask::Parse(_)
             | Ask::Fit(_)
+            | Ask::Finish(_)
             | Ask::Upgrade { .. } => {
                 return None;
             }

@@ -119,6 +119,7 @@ impl Tenants {
             | Ask::View(_)
             | Ask::Query { .. }
             | Ask::Parse(_)
+            | Ask::Finish(_)
             | Ask::Upgrade { .. } => false,
         };
         let has_own_fuel = sender.is_none_or(|sender| known.waste.admit(sender, rate, now_ms));
@@ -251,6 +252,7 @@ fn kind_of(question: &Question, sender: Option<&Sender>) -> usize {
         | Ask::Apply { .. }
         | Ask::View(_)
         | Ask::Parse(_)
+        | Ask::Finish(_)
         | Ask::Upgrade { .. } => 1,
         Ask::Query { .. } => 2,
     };

@@ -26,6 +26,7 @@ mod script;
 mod shared_documents;
 mod strangers;
 mod survey;
+mod totals;
 
 use checker::combination::{Combination, Feature, Plugin, Quorums};
 use checker::coverage::Coverage;

@@ -58,7 +58,8 @@ pub async fn explain(
     let replicas_by_role =
         replicas_by_role.flat_map(|(role, nodes)| nodes.iter().map(move |id| (role, id)));
     let views = join_all(replicas_by_role.map(|(role, id)| view(host, role, id, &key))).await;
-    let (replicas, without_ancestor): (Vec<_>, Vec<_>) = views.into_iter().unzip();
+    let (mut replicas, without_ancestor): (Vec<_>, Vec<_>) = views.into_iter().unzip();
+    let steps = explain_fields::take_steps(&mut replicas);
     let without_ancestor = BTreeSet::from_iter(without_ancestor.into_iter().flatten());
     let request = GetRequest {
         key: key.clone(),
@@ -93,6 +94,7 @@ pub async fn explain(
         conflicts,
         removed,
         variants,
+        steps,
         warnings: Vec::from_iter(
             (!merges.is_empty()).then(|| format!("in {merges}, {}", Warning::NoAncestor)),
         ),

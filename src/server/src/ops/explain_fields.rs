@@ -5,11 +5,12 @@
 use rejoin_core::bucket::Properties;
 use rejoin_core::causality::document::variants;
 use rejoin_core::causality::lifetime::with_shared_expiry;
+use rejoin_core::causality::lost_changes::STEPS_CONTENT_TYPE;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::GetReply;
 use rejoin_core::coordinator::shown::policy_inputs;
-use rejoin_edits::{Layout, without_latest};
+use rejoin_edits::{Layout, MergeSteps, without_latest};
 use rejoin_json::Json;
 use rejoin_wire::key_value::encode_value;
 use rejoin_wire::proto::v1 as proto;
@@ -84,7 +85,7 @@ pub fn removed(
     let shown = parse(&found.versions);
     let mut fields: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for earlier in texts.into_iter().flat_map(Json::parse) {
-        rejoin_edits::removed(&earlier, shown.first(), layout, "", &mut |path, value| {
+        rejoin_edits::removed(&earlier, shown.first(), layout, &mut |path, value| {
             if fields
                 .get(path)
                 .map_or(fields.len() < FIELDS_MAX, |values| {
@@ -106,6 +107,41 @@ pub fn removed(
             chosen: None,
         })
         .collect()
+}
+
+/// Takes the notes of three-way saves out of the replicas' merge logs.
+pub fn take_steps(replicas: &mut [proto::ReplicaView]) -> Vec<proto::SaveStep> {
+    let mut notes = BTreeMap::new();
+    for merge in replicas.iter_mut().flat_map(|it| &mut it.retained) {
+        let is_note = |it: &mut proto::Sibling| {
+            it.value
+                .as_ref()
+                .is_some_and(|it| it.content_type == STEPS_CONTENT_TYPE)
+        };
+        for note in merge
+            .inputs
+            .extract_if(.., is_note)
+            .filter_map(|it| it.value)
+        {
+            notes.insert((merge.merged_at_ms, merge.dot.clone()), note.value);
+        }
+    }
+    let mut all = Vec::new();
+    for ((saved_at_ms, dot), note) in notes {
+        all.extend(
+            MergeSteps::decode(&note)
+                .0
+                .into_iter()
+                .map(|step| proto::SaveStep {
+                    dot: dot.clone(),
+                    saved_at_ms,
+                    path: step.path,
+                    by: step.by,
+                    values: step.values.into_iter().collect(),
+                }),
+        );
+    }
+    all.split_off(all.len().saturating_sub(FIELDS_MAX))
 }
 
 fn parse(versions: &[Version]) -> Vec<Json<'_>> {

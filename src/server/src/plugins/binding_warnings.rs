@@ -24,6 +24,7 @@ impl BindingChecks<'_> {
             self.law_warning(bucket, after, verdict)
                 .or_else(|| self.correction_warning(bucket, before?, after)),
         );
+        warnings.extend(majority_notice(before, after));
         warnings.extend(self.ancestors_warning(bucket, after));
         warnings.extend(expiry_warning(after));
         warnings.extend(self.roles_warning(bucket, after));
@@ -98,12 +99,12 @@ impl BindingChecks<'_> {
         let catalog = self.catalog();
         let mut warnings = Vec::new();
         if before.merges_edits()
-            && catalog.validator_level(before).sees_writes()
+            && (catalog.validator_level(before).sees_writes() || before.ordered_rule().is_some())
             && let Some((old, new)) = before.policy.resolver().zip(after.policy.resolver())
             && (old.digest != new.digest || old.params != new.params)
         {
             warnings.push(format!(
-                "what {} chose between concurrent values stays, because the validator sees whole writes and each save stores only what it has judged; to correct a document, find the other value with `rejoin explain {bucket} KEY`, and save it again",
+                "what {} chose between concurrent values stays, because each save in this bucket stores one value for each field; to correct a document, find the other value with `rejoin explain {bucket} KEY`, and save it again",
                 self.label(old.digest)
             ));
         }
@@ -362,6 +363,14 @@ impl BindingChecks<'_> {
             None => digest.to_string(),
         }
     }
+}
+
+/// For a bucket whose rule makes its writes guarded ones.
+pub fn majority_notice(before: Option<&Properties>, after: &Properties) -> Option<String> {
+    let rule = after.ordered_rule()?;
+    (!before.is_some_and(Properties::guards_writes)).then(|| format!(
+        "because of `{rule}`, each save needs a majority of its key's replicas; on the small side of a partition, saves fail as unavailable"
+    ))
 }
 
 fn expiry_warning(bucket: &Properties) -> Option<String> {

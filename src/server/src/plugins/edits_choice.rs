@@ -49,9 +49,7 @@ impl BindingChecks<'_> {
             .is_ok_and(|layout| !matches!(layout, Layout::Set | Layout::Keyed(..)));
         let catalog = self.catalog();
         let remedy = match catalog.bucket(bucket) {
-            _ if !takes_edits => {
-                "Edits would prevent that, but need a rule for JSON objects, without `upgrade`"
-            }
+            _ if !takes_edits => "Edits would prevent that, but need a rule for JSON objects",
             None => "We recommend `--edits` (`edits = true`), which keeps removals",
             Some(_) => {
                 "We recommend a new bucket with `--edits` (`edits = true`), which keeps removals"

@@ -6,7 +6,7 @@
 pub(crate) mod activation;
 pub(crate) mod auditor;
 pub mod binding;
-mod binding_warnings;
+pub mod binding_warnings;
 pub mod distribution;
 pub(crate) mod download;
 mod edits_choice;

@@ -220,6 +220,7 @@ pub fn merges_parts(resolver: &Admitted) -> bool {
         Some(Ok(Layout::Record(..)
             | Layout::Each(_)
             | Layout::Keyed(..)
+            | Layout::Movable(_)
             | Layout::Set))
     );
     (is_split && description.script.is_some())

@@ -5,6 +5,7 @@ mod documents;
 mod guarded;
 mod lists;
 mod message;
+mod totals;
 mod undrawn;
 pub mod verdict;
 
@@ -31,6 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::{JoinHandle, JoinSet};
+use totals::TotalsKey;
 
 const CLIENTS_PER_TEAM: u64 = 3;
 const BURSTS_PER_KEY: usize = 12;
@@ -45,6 +47,7 @@ pub struct Combinations {
     clients: JoinSet<Vec<(KeyClient, History)>>,
     lists: JoinHandle<Vec<ListKey>>,
     documents: JoinHandle<Vec<DocumentKey>>,
+    totals: JoinHandle<Vec<TotalsKey>>,
 }
 
 /// What the clients have used.
@@ -52,6 +55,7 @@ pub struct Keys {
     combined: Vec<(KeyClient, History)>,
     lists: Vec<ListKey>,
     documents: Vec<DocumentKey>,
+    totals: Vec<TotalsKey>,
 }
 
 impl Combinations {
@@ -82,6 +86,7 @@ impl Combinations {
         }
         let settings = lists::create_buckets(&faults.harness, &mut rng).await;
         documents::create_buckets(&faults.harness).await;
+        totals::create_bucket(&faults.harness).await;
         faults.harness.all_agree().await;
         for node in faults.harness.nodes().await {
             until("the node has the plugins", async || {
@@ -108,6 +113,7 @@ impl Combinations {
             Arc::clone(crowd),
             StdRng::seed_from_u64(rng.random()),
         ));
+        let totals = tokio::spawn(totals::work(Arc::clone(crowd), rng.random()));
         if is_guarded {
             let guarded = guarded::work(Arc::clone(crowd), rng);
             clients.spawn(async move {
@@ -119,6 +125,7 @@ impl Combinations {
             clients,
             lists,
             documents,
+            totals,
         }
     }
 
@@ -133,6 +140,7 @@ impl Combinations {
                 .collect(),
             lists: self.lists.await.expect("the editors end well"),
             documents: self.documents.await.expect("the writers end well"),
+            totals: self.totals.await.expect("the writers end well"),
         }
     }
 }
@@ -142,6 +150,9 @@ impl Keys {
     pub async fn look_back(self) {
         look_back(self.combined).await;
         for key in self.documents {
+            key.look_back().await;
+        }
+        for key in self.totals {
             key.look_back().await;
         }
         for key in self.lists {

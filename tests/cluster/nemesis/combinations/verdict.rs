@@ -57,7 +57,31 @@ pub fn wrong_keys(lines: &[Line]) -> usize {
         coverage.feeds < 5 || (coverage.copies_judged > 0 && coverage.copies_compared > 0),
         "no copy of a feed was judged"
     );
-    wrong + breached_keys(lines, &windows) + wrong_lists(lines, &windows) + wrong_documents(lines)
+    wrong
+        + breached_keys(lines, &windows)
+        + wrong_lists(lines, &windows)
+        + wrong_documents(lines)
+        + wrong_totals(lines)
+}
+
+fn wrong_totals(lines: &[Line]) -> usize {
+    let (mut keys, mut judged, mut wrong) = (0, 0, 0);
+    for line in lines {
+        let Record::Totals { key, verdict } = &line.record else {
+            continue;
+        };
+        keys += 1;
+        match verdict {
+            Ok(saves) => judged += saves,
+            Err(finding) => {
+                wrong += 1;
+                println!("{key}: {finding}");
+            }
+        }
+    }
+    println!("{judged} three-way saves of {keys} documents judged");
+    assert!(keys == 0 || judged + wrong > 0, "nothing was counted");
+    wrong
 }
 
 /// Only the simulator looks for voided values in the merge logs.

@@ -86,6 +86,7 @@ impl WriteNeeds {
         let must_know_key = creates_document
             || (is_blind_delete && !request.terms.is_forced)
             || bucket.needs_previous()
+            || (bucket.ordered_rule().is_some() && !(is_delete && request.terms.is_forced))
             || method == WriteMethod::Unmerge;
 
         // The delete of a typed key waits for the write in progress, which would otherwise store the deleted state again.
@@ -129,9 +130,9 @@ pub fn is_ordered(request: &PutRequest, bucket: &Properties) -> bool {
 /// Whether the write depends on what is stored, and so succeeds only by a vote of the key's primaries (invariant 21).
 pub fn is_guarded(request: &PutRequest, bucket: &Properties) -> bool {
     let terms = &request.terms;
-    let skips_validator = terms.is_forced && request.version.is_tombstone();
-    let is_validated = bucket.needs_previous() && !skips_validator;
-    (terms.condition.is_some() || counts_on_id(request, bucket) || is_validated)
+    let is_forced_delete = terms.is_forced && request.version.is_tombstone();
+    let is_judged = bucket.guards_writes() && !is_forced_delete;
+    (terms.condition.is_some() || counts_on_id(request, bucket) || is_judged)
         && !bucket.previous_release.has_no_votes()
 }
 

@@ -9,7 +9,7 @@ use super::step::{ClientWrite, LocalCopy, PrimariesHeard, PutOrigin, PutStep};
 use super::tokens::backings::Backings;
 use crate::bucket::Properties;
 use crate::causality::context::Context;
-use crate::causality::dot::Dot;
+use crate::causality::dot::{Actor, Dot};
 use crate::causality::object::Object;
 use crate::coordinator::request::{PreviewReply, PutError, PutRequest};
 use crate::coordinator::warning::Warning;
@@ -29,6 +29,9 @@ pub struct PutPreview {
     object: Object,
     wall_ms: u64,
     number: QuestionNumber,
+    dot: Dot,
+    /// The write, and the context of its reply.
+    decided: Option<(PendingWrite, Context)>,
 }
 
 /// What the caller has to do next.
@@ -60,7 +63,24 @@ impl PutPreview {
             driver: WriteDriver::new(write, properties, me.clone(), wall_ms),
             wall_ms,
             number: QuestionNumber::default(),
+            dot: Dot::UNASSIGNED,
+            decided: None,
         })
+    }
+
+    /// Makes it the next write of this actor, so that further previews can start from its `outcome`.
+    pub fn by(mut self, actor: Actor) -> Self {
+        let counter = self.object.count_of(actor) + 1;
+        self.dot = Dot { actor, counter };
+        self
+    }
+
+    /// Once it is done: the object as the put would leave it, and the context of the reply.
+    pub fn outcome(mut self) -> Option<(Object, Context)> {
+        let (write, context) = self.decided?;
+        self.object.discard(&write.context);
+        self.object.event(self.dot.actor, write.version);
+        Some((self.object, context))
     }
 
     /// The first step. An error is the one that the put would get.
@@ -106,7 +126,7 @@ impl PutPreview {
                         wall_ms: self.wall_ms,
                     },
                 };
-                self.driver.on_local(local, Dot::UNASSIGNED)
+                self.driver.on_local(local, self.dot)
             }
             other => unreachable!("{other:?} follows the store, or needs a request id"),
         };
@@ -116,7 +136,7 @@ impl PutPreview {
     fn reply(&mut self, write: PendingWrite) -> PreviewReply {
         let mut reply = self.driver.writes[0].reply.take().expect("it is decided");
         let (request, bucket) = (&self.driver.first().request, self.driver.bucket());
-        let mut stored = write.version;
+        let mut stored = write.version.clone();
         // A put that has not seen the stored document is refused.
         let mut is_concurrent = false;
         if self.driver.needs().method == WriteMethod::Save {
@@ -134,6 +154,7 @@ impl PutPreview {
                 request.terms.condition.is_none() && self.uncovered(&request.context) > 0
             };
         }
+        self.decided = Some((write, reply.context));
         PreviewReply {
             is_concurrent,
             resolved: reply.resolved,
@@ -154,7 +175,7 @@ impl PutPreview {
 mod tests {
     use super::*;
     use crate::bucket::{Binding, BucketKind, DataType, Policy};
-    use crate::causality::dot::{Actor, Incarnation};
+    use crate::causality::dot::Incarnation;
     use crate::causality::version::Version;
     use crate::names::{BucketName, Digest, Key};
     use crate::reconcile::answer::{GuestFailure, Judgement, Resolution};

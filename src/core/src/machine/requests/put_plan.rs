@@ -66,6 +66,7 @@ impl<'a> PutPlan<'a> {
             ("w", request.options.w),
             ("pw", request.options.pw),
         )?;
+        properties.check_order(plan.quorum)?;
         if let Some(dw) = request.options.dw {
             check_durable(dw, plan.needed().answers)?;
         }

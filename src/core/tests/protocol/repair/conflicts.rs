@@ -71,6 +71,7 @@ fn union(question: &Question) -> Answer {
         | Ask::Query { .. }
         | Ask::Parse(_)
         | Ask::Fit(_)
+        | Ask::Finish(_)
         | Ask::Upgrade { .. } => {
             panic!("the bucket has no type")
         }

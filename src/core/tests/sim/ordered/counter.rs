@@ -130,6 +130,7 @@ impl CounterType {
             | Ask::Review(_)
             | Ask::Parse(_)
             | Ask::Fit(_)
+            | Ask::Finish(_)
             | Ask::Upgrade { .. }
             | Ask::Query { .. } => {
                 panic!("the bucket has no validator, editor or queries")

@@ -15,6 +15,7 @@ use super::protection;
 use super::trial::{ChangeTrial, TrialTerms};
 use crate::admission::permission::Permission;
 use crate::plugins::binding::BindingChecks;
+use crate::plugins::binding_warnings::majority_notice;
 use crate::plugins::host::PluginHost;
 use crate::plugins::merging::{LawVerdict, MergeRequest};
 use crate::reason::Reason;
@@ -160,6 +161,8 @@ impl<'a> Planner<'a> {
             ),
             None => {}
         }
+        let notice = majority_notice(Some(before), &after);
+        findings.extend(notice.map(|notice| FindingKind::Setting.finding(notice)));
         let zones = zone_sizes(self.host.node.snapshot().placement.members()).len();
         findings.extend(findings::of_settings(before, &after, zones));
         Ok(CheckedChange {

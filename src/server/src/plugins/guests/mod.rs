@@ -131,7 +131,7 @@ impl Guests {
 /// In which role a guest is asked.
 fn role(question: &Question) -> &'static str {
     match question.ask {
-        Ask::Resolve(_) | Ask::Fit(_) | Ask::Upgrade { .. } => "resolver",
+        Ask::Resolve(_) | Ask::Fit(_) | Ask::Upgrade { .. } | Ask::Finish(_) => "resolver",
         Ask::Validate(_) | Ask::Review(_) => "validator",
         Ask::Parse(_) => "editor",
         Ask::Apply { .. } | Ask::View(_) | Ask::Query { .. } => "updater",

@@ -23,9 +23,10 @@ use crate::limits::edits::{
     UNCHOSEN_VARIANTS_BYTES_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
 };
 use crate::limits::{ACTORS_RETIRE_FROM, VALUE_BYTES_MAX};
+use bytes::Bytes;
 use rejoin_edits::{
-    Document, DocumentEdit, DocumentError, Layout, LostChange, Save, Saved, SeenSaves,
-    StoredDocument, SuppliedField,
+    Document, DocumentEdit, DocumentError, Layout, LostChange, MergeScratch, OrderedEdit, Save,
+    Saved, SeenSaves, StoredDocument, SuppliedField,
 };
 use rejoin_json::Json;
 use std::sync::Arc;
@@ -42,13 +43,16 @@ pub struct Draft {
     pub own_context: Context,
     /// The merged document may lack what the writer has seen, so the writer is not shown it.
     pub is_behind: bool,
-    /// It lacks something of its inputs that no writer has replaced, so the merge log has to keep them (invariant 1).
+    /// It lacks something of its inputs that no writer has replaced, or has merged them for good, so the merge log has to keep them (invariant 1).
     pub is_lossy: bool,
-    /// The first of the values among that.
-    pub lost: Vec<LostChange>,
+    /// What the writer is told, and the first of the lost values.
+    pub saved: Saved,
+    /// The same document with the stored values in the fields that the resolver has yet to decide. Only a three-way save has one.
+    pub rival: Option<Bytes>,
     /// It takes the last of the room for a field's rivals, which no validator can see.
     pub is_crowding: bool,
-    pub warnings: Vec<Warning>,
+    /// The writer has started from a document that no replica has shown yet.
+    is_unknown: bool,
     /// What a reader has to build and give to the resolver. None unless the save adds a concurrent value.
     variants_bytes: Option<usize>,
 }
@@ -58,6 +62,18 @@ impl Draft {
     pub fn is_ready_to_read(&self) -> bool {
         let summary = self.version.stamps.as_ref().map(|stamps| stamps.summary());
         summary.is_some_and(|summary| summary.is_plain || summary.decided_by.is_some())
+    }
+
+    pub fn warnings(&self) -> Vec<Warning> {
+        let caution = |message| Warning::Caution { message };
+        if self.is_behind {
+            return Vec::from_iter(
+                self.is_unknown
+                    .then(|| caution(UNKNOWN_DOCUMENT.to_owned())),
+            );
+        }
+        let cautions = self.saved.cautions.iter().map(|it| caution(it.to_string()));
+        (voided(&self.saved.voided).into_iter().chain(cautions)).collect()
     }
 
     pub fn check_variants(&self) -> Result<(), PutError> {
@@ -80,18 +96,17 @@ pub struct Drafting<'a> {
     pub wall_ms: u64,
     /// None: not all primaries have been asked.
     pub heard: Option<PrimariesHeard>,
+    /// The documents of the save that `upgrade` changes, each with what it makes of them.
+    pub upgraded: &'a [[Bytes; 2]],
 }
 
 impl<'a> Drafting<'a> {
     /// None if all primaries are to be asked first.
     pub fn draft(&self) -> Result<Option<Draft>, PutError> {
-        let to = self
-            .request
-            .version
-            .bytes()
-            .map(|bytes| parse("the document", bytes))
-            .transpose()?;
-        let (mut document, mut lost) = self.joined()?;
+        let scratch = MergeScratch::default();
+        let to = self.request.version.bytes();
+        let to = to.map(|bytes| parse("the document", bytes)).transpose()?;
+        let (mut document, lost) = self.joined()?;
         let defaults = self.defaults()?;
         let (from, seen) = self.start(&document, defaults.is_some())?;
         self.check_context(&from, &seen)?;
@@ -115,33 +130,12 @@ impl<'a> Drafting<'a> {
             has_rule_changed: self.properties.activation.epoch > 0,
             is_ordered: self.properties.guards_stored(),
         };
-        let siblings = match self.previous {
-            [] | [_] => Vec::new(),
-            siblings => parse_all(siblings)?,
+        let (mut saved, rival) = if self.is_three_way() {
+            self.save_in_order(&mut document, save, &from, defaults.is_some(), &scratch)?
+        } else {
+            let edit = (&from[..], to.as_ref());
+            (self.save(&mut document, save, edit, defaults)?, None)
         };
-        let mut saved = document
-            .save(
-                save,
-                DocumentEdit {
-                    from: &from,
-                    to: to.as_ref(),
-                    siblings: &siblings,
-                },
-                self.layout,
-            )
-            .map_err(|error| match error {
-                DocumentError::Resplit { .. } => conflict(&format!("nothing was stored: {error}")),
-                DocumentError::Undecided { .. } => Rejection::Conflict.error(format!(
-                    "nothing was stored: {error}; get the key, and save with all its siblings in `from`, or give that field a rule"
-                )),
-                _ => refused(error),
-            })?;
-        if let Some(defaults) = &defaults {
-            document.set_defaults_aside(defaults, dot, self.layout);
-        }
-        if let Some(to) = &to {
-            self.set_named_defaults_aside(&mut document, to)?;
-        }
         let mut abandoned = if has_heard_all { hopeless } else { Vec::new() };
         let mut own = document.seen_after(seen, dot);
         // What no primary knows has been retired, or will never arrive. Each later save of this writer would wait for it.
@@ -169,8 +163,7 @@ impl<'a> Drafting<'a> {
         // It is a tombstone, which is collected if the document never arrives.
         let awaits_document = to.is_some() && stored.value.is_none();
         let has_ended_conflict = !ended.is_empty();
-        lost.splice(..0, std::mem::take(&mut saved.lost));
-        lost.extend(ended);
+        saved.lost.extend(lost.into_iter().chain(ended));
         let mut own_context = Context::from(own);
         own_context.documents = ShownDocuments::new(to.iter().map(Json::fingerprint));
         Ok(Some(Draft {
@@ -179,20 +172,148 @@ impl<'a> Drafting<'a> {
             own_context,
             is_behind,
             is_lossy: saved.has_dropped_unseen
+                || !saved.steps.0.is_empty()
                 || has_ended_conflict
                 || awaits_document
                 || !abandoned.is_empty()
                 || document::inputs(self.object, self.wall_ms).len() > 1,
-            lost,
+            saved,
+            rival,
             is_crowding,
-            warnings: if is_behind {
-                Vec::from_iter(is_unknown.then(|| Warning::Caution {
-                    message: UNKNOWN_DOCUMENT.to_owned(),
-                }))
-            } else {
-                warnings(&saved)
-            },
+            is_unknown,
         }))
+    }
+
+    /// Also in any other bucket, the way to settle documents that cannot be joined.
+    pub fn is_three_way(&self) -> bool {
+        self.properties.ordered_rule().is_some()
+            || document::has_rival_lineages(self.object, self.wall_ms)
+    }
+
+    fn save<'d>(
+        &self,
+        document: &mut Document<'d>,
+        save: Save,
+        (from, to): (&[Json<'d>], Option<&Json<'d>>),
+        defaults: Option<Json>,
+    ) -> Result<Saved, PutError>
+    where
+        'a: 'd,
+    {
+        let siblings = match self.previous {
+            [] | [_] => Vec::new(),
+            siblings => parse_all(siblings)?,
+        };
+        let siblings = &siblings;
+        let edit = DocumentEdit { from, to, siblings };
+        let saved = document.save(save, edit, self.layout).map_err(unsaved)?;
+        if let Some(defaults) = &defaults {
+            document.set_defaults_aside(defaults, save.dot, self.layout);
+        }
+        if let Some((to, named)) = to.zip(self.named_defaults()?) {
+            document.set_defaults_aside_at(to, &supplied(&named)?, save.dot, self.layout);
+        }
+        Ok(saved)
+    }
+
+    /// Also returns the draft's rival.
+    fn save_in_order<'d>(
+        &self,
+        document: &mut Document<'d>,
+        save: Save,
+        from: &[Json],
+        is_from_defaults: bool,
+        scratch: &'d MergeScratch,
+    ) -> Result<(Saved, Option<Bytes>), PutError>
+    where
+        'a: 'd,
+    {
+        let [stored, start, to] = self.current_texts();
+        let Some(to) = to else {
+            return Ok((document.delete_in_order(save), None));
+        };
+        let to = parse("the document", to)?;
+        let stored = stored
+            .map(|it| parse("the stored document", it))
+            .transpose()?;
+        let is_known = |sibling: &Json| from.contains(sibling);
+        let start = match (self.previous, from) {
+            ([], _) => None,
+            (_, []) if !is_from_defaults => {
+                return Err(base_required(
+                    "the key has a document, and the bucket's rule needs to know what you changed;",
+                ));
+            }
+            ([_], [] | [_]) => start.map(|it| parse("`from`", it)).transpose()?,
+            (siblings, _)
+                if save.seen.includes(document.clock())
+                    && parse_all(siblings)?.iter().all(is_known) =>
+            {
+                stored.clone()
+            }
+            _ => {
+                return Err(Rejection::Conflict.error(
+                    "nothing was stored: the key has, or had, siblings that no rule merges; get it, and save with all that you get in `from`",
+                ));
+            }
+        };
+        let named = self.named_defaults()?;
+        let edit = OrderedEdit {
+            stored_and_from: stored.as_ref().zip(start.as_ref()).map(Into::into),
+            to: &to,
+            is_from_defaults,
+            supplied: &named
+                .as_ref()
+                .map(supplied)
+                .transpose()?
+                .unwrap_or_default(),
+        };
+        let saved = document.save_in_order(save, edit, self.layout, scratch);
+        let (mut saved, rival) = saved.map_err(unsaved)?;
+        if let Some([old, new]) = self
+            .upgraded
+            .iter()
+            .find(|it| Some(&it[0]) == self.texts()[0])
+        {
+            let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+            (saved.steps).note_texts(
+                "/".to_owned(),
+                "upgrade",
+                [("stored", text(old)), ("result", text(new))],
+            );
+        }
+        // The values that had lost before the rule was bound go now.
+        saved.has_dropped_unseen |= self.object.values().any(has_rivals);
+        Ok((saved, rival.map(|rival| rival.compact().into())))
+    }
+
+    /// The stored document, `from` and `to`, as they were sent. With siblings, the first stands for both of the former.
+    pub fn texts(&self) -> [Option<&'a Bytes>; 3] {
+        let PutRequest { terms, version, .. } = self.request;
+        let stored = self.previous.first().and_then(Version::bytes);
+        let from = match terms.base.trim_ascii_start().first() {
+            Some(b'[') => stored,
+            Some(_) => Some(&terms.base),
+            None => stored.filter(|_| terms.kind == WriteKind::Version),
+        };
+        [stored, from, version.bytes()]
+    }
+
+    /// The same in the current format.
+    pub fn current_texts(&self) -> [Option<&'a Bytes>; 3] {
+        let current = |text| self.upgraded.iter().find(|[old, _]| old == text);
+        (self.texts()).map(|text| text.map(|text| current(text).map_or(text, |[_, new]| new)))
+    }
+
+    /// Changes a three-way save to what `author` has made of it.
+    pub fn amend(&self, draft: &mut Draft, result: &Json, author: &str) -> Result<(), PutError> {
+        let mut document = document::load(&draft.version).map_err(refused)?;
+        (document.amend((self.dot.into(), self.wall_ms), result, self.layout))
+            .map_err(|error| refused(format!("in the result of {author}, {error}")))?;
+        let stored = document.store(self.layout, VALUE_BYTES_MAX);
+        self.check_room(&stored, &draft.saved)?;
+        draft.version = self.version(stored)?;
+        Ok(())
     }
 
     /// Leaves a draft only the values of the document that the validator is shown.
@@ -204,7 +325,10 @@ impl<'a> Drafting<'a> {
         let winner = parse("the merged document", winner)?;
         if has_rivals(&draft.version) {
             draft.is_lossy = true;
-            draft.lost.extend(document.overruled(&winner, self.layout));
+            draft
+                .saved
+                .lost
+                .extend(document.overruled(&winner, self.layout));
         }
         document.keep_only(&winner, self.dot.into(), self.wall_ms);
         draft.version = self.version(document.store(self.layout, VALUE_BYTES_MAX))?;
@@ -309,20 +433,11 @@ impl<'a> Drafting<'a> {
         Ok(matches!(from, Json::Object(_)).then_some(from))
     }
 
-    fn set_named_defaults_aside(&self, document: &mut Document, to: &Json) -> Result<(), PutError> {
+    fn named_defaults(&self) -> Result<Option<Json<'a>>, PutError> {
         let text = &self.request.terms.defaults;
-        if text.is_empty() {
-            return Ok(());
-        }
-        let malformed = || {
-            refused(
-                r#"`defaults` must be an array of paths into `to`, such as [["address", "zip"]], or of objects with a `path` and a `default`"#,
-            )
-        };
-        let defaults = parse("`defaults`", text)?;
-        let fields = SuppliedField::parse_all(&defaults).ok_or_else(malformed)?;
-        document.set_defaults_aside_at(to, &fields, self.dot.into(), self.layout);
-        Ok(())
+        (!text.is_empty())
+            .then(|| parse("`defaults`", text))
+            .transpose()
     }
 
     fn saw_nothing(&self) -> bool {
@@ -410,7 +525,7 @@ impl<'a> Drafting<'a> {
                 .object
                 .values()
                 .any(|value| value.is_expired(self.wall_ms));
-        if is_behind && (has_expired || self.properties.needs_previous()) {
+        if is_behind && (has_expired || self.properties.needs_previous() || self.is_three_way()) {
             let why = "the context covers writes that this node lacks, and not all primaries of the key answered";
             return Err(PutError::NotStored(why.to_owned()));
         }
@@ -435,9 +550,14 @@ impl<'a> Drafting<'a> {
     fn check_room(&self, stored: &StoredDocument, saved: &Saved) -> Result<(), PutError> {
         let limit = self.properties.value_bytes_max;
         let bytes = stored.document_bytes;
-        if saved.crowd == 0 {
+        let has_grown = if self.is_three_way() {
+            bytes > self.texts()[0].map_or(0, Bytes::len)
+        } else {
+            saved.crowd > 0
+        };
+        if !has_grown && saved.crowd == 0 {
             Ok(())
-        } else if bytes > limit && !self.request.terms.is_forced {
+        } else if has_grown && bytes > limit && !self.request.terms.is_forced {
             Err(full(&format!(
                 "the merged document would have {bytes} bytes, and the limit is {limit}; remove something"
             )))
@@ -517,6 +637,26 @@ pub fn refused(why: impl std::fmt::Display) -> PutError {
     ))
 }
 
+fn supplied<'j, 'a>(defaults: &'j Json<'a>) -> Result<Vec<SuppliedField<'j, 'a>>, PutError> {
+    SuppliedField::parse_all(defaults).ok_or_else(|| {
+        refused(
+            r#"`defaults` must be an array of paths into `to`, such as [["address", "zip"]], or of objects with a `path` and a `default`"#,
+        )
+    })
+}
+
+fn unsaved(error: DocumentError) -> PutError {
+    match error {
+        DocumentError::Resplit { .. } | DocumentError::Clash { .. } => {
+            conflict(&format!("nothing was stored: {error}"))
+        }
+        DocumentError::Undecided { .. } => Rejection::Conflict.error(format!(
+            "nothing was stored: {error}; get the key, and save with all its siblings in `from`, or give that field a rule"
+        )),
+        _ => refused(error),
+    }
+}
+
 fn base_required(why: &str) -> PutError {
     Rejection::BaseRequired.error(format!(
         r#"nothing was stored: {why} send the operation {{"from": OLD, "to": NEW}} with the context of OLD"#
@@ -536,7 +676,7 @@ fn full(why: &str) -> PutError {
     Rejection::KeyFull.error(format!("nothing was stored: the key is full: {why}"))
 }
 
-fn parse<'a>(what: &str, bytes: &'a [u8]) -> Result<Json<'a>, PutError> {
+pub fn parse<'a>(what: &str, bytes: &'a [u8]) -> Result<Json<'a>, PutError> {
     Json::parse(bytes).map_err(|error| refused(format!("{what} {error}")))
 }
 
@@ -545,13 +685,6 @@ fn parse_all(shown: &[Version]) -> Result<Vec<Json<'_>>, PutError> {
     texts
         .map(|bytes| parse("the stored document", bytes))
         .collect()
-}
-
-fn warnings(saved: &Saved) -> Vec<Warning> {
-    let cautions = saved.cautions.iter().map(|caution| Warning::Caution {
-        message: caution.to_string(),
-    });
-    voided(&saved.voided).into_iter().chain(cautions).collect()
 }
 
 fn voided(all: &[String]) -> Option<Warning> {

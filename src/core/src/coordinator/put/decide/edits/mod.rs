@@ -5,6 +5,7 @@
 //! Invariant: a reply's context covers the document in that reply, or else only the writer's own.
 
 mod draft;
+mod hooks;
 
 use super::review::Review;
 use super::turn::{Halt, Proposal, WriteTurn};
@@ -77,6 +78,7 @@ pub async fn save(turn: &mut WriteTurn, before: ShownDocument) -> Result<Proposa
         dot: turn.dot,
         wall_ms: turn.wall_ms,
         heard: turn.heard,
+        upgraded: &[],
     };
     if let Some(dot) = write.earlier {
         let all = document::context_of(&turn.object, &before.versions);
@@ -88,6 +90,11 @@ pub async fn save(turn: &mut WriteTurn, before: ShownDocument) -> Result<Proposa
         return Ok(Proposal::default());
     }
 
+    let upgraded = hooks::upgrade(&turn.guests, &drafting).await?;
+    let drafting = Drafting {
+        upgraded: &upgraded,
+        ..drafting
+    };
     let draft = drafting.draft().map_err(|error| match (missed, error) {
         (
             Some(missed),
@@ -99,12 +106,16 @@ pub async fn save(turn: &mut WriteTurn, before: ShownDocument) -> Result<Proposa
         (_, error) => error,
     });
     let mut draft = draft?.ok_or(Halt::AskAllPrimaries)?;
+    hooks::complete(&turn.guests, &drafting, &mut draft).await?;
     let ShownDocument {
         values: mut after,
         is_complete,
         ..
     } = show(turn, &alone(turn, &draft), false).await?;
-    if drafting.properties.needs_previous() && !after.versions.is_empty() {
+    if drafting.properties.needs_previous()
+        && !drafting.is_three_way()
+        && !after.versions.is_empty()
+    {
         keep_only_winners(turn, &drafting, &mut draft, &mut after).await?;
     } else if is_complete && !draft.is_ready_to_read() {
         drafting.keep_choices(&mut draft, &after.versions)?;
@@ -119,7 +130,7 @@ pub async fn save(turn: &mut WriteTurn, before: ShownDocument) -> Result<Proposa
     let is_same =
         |view: &Version| matches!(drafting.previous, [only] if only.content == view.content);
     reply.changed = reply.view.as_ref().map(|view| !is_same(view));
-    reply.warnings.append(&mut draft.warnings);
+    reply.warnings.extend(draft.warnings());
     let request = drafting.request;
     if !request.version.is_tombstone() && reply.view.is_none() && !reply.context.fits(&request.key)
     {
@@ -157,7 +168,7 @@ async fn show(
         .ask(resolver, Ask::Resolve(siblings.clone()))
         .await;
     let missed = match check_available(&answer) {
-        Err(error) if is_needed || bucket.needs_previous() => return Err(error),
+        Err(error) if is_needed || bucket.guards_writes() => return Err(error),
         result => result.err(),
     };
     let is_answered = matches!(answer, Answer::Resolved { .. });
@@ -236,7 +247,8 @@ fn pending_write(turn: &WriteTurn, draft: Draft) -> PendingWrite {
         let own = own.check(VALUE_BYTES_MAX).is_ok().then_some(own);
         let added = own
             .into_iter()
-            .chain(lost_changes::note(&draft.lost, turn.wall_ms));
+            .chain(lost_changes::note(&draft.saved.lost, turn.wall_ms))
+            .chain(lost_changes::steps_note(&draft.saved.steps, turn.wall_ms));
         Merge::again(
             stored.chain(added.map(|version| (version, None))).collect(),
             Context::default(),
