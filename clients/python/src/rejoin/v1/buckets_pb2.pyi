@@ -965,6 +965,7 @@ class Bucket(_message.Message):
     IS_MERGE_ON_PUT_WITHHELD_FIELD_NUMBER: _builtins.int
     NEEDS_EDITS_CHOICE_FIELD_NUMBER: _builtins.int
     LAYOUT_FIELD_NUMBER: _builtins.int
+    ORDERED_RULE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     validator_level: _builtins.str
     """The validator's level, which decides what it is shown: `stored` or `views`. Empty without a validator."""
@@ -975,7 +976,11 @@ class Bucket(_message.Message):
     needs_edits_choice: _builtins.bool
     """The resolver is one for which `edits` must be set. Set by `Describe` and `List`."""
     layout: _builtins.str
-    """In a bucket that merges edits: how its documents are split, as JSON in the form of a resolver's extra `fields`. Otherwise empty."""
+    """In a bucket that merges edits: how its documents are split, as JSON in the form of a resolver's extra `fields`. Otherwise empty.
+    Movable lists appear as plain ones, and a tree down to eight levels.
+    """
+    ordered_rule: _builtins.str
+    """Something in the bucket's rule that makes each save a three-way merge which needs a majority, such as `sum`. Otherwise empty."""
     @_builtins.property
     def properties(self) -> Global___Properties:
         """Every field is set."""
@@ -1015,10 +1020,11 @@ class Bucket(_message.Message):
         is_merge_on_put_withheld: _builtins.bool = ...,
         needs_edits_choice: _builtins.bool = ...,
         layout: _builtins.str = ...,
+        ordered_rule: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "is_merge_on_put_withheld", b"is_merge_on_put_withheld", "layout", b"layout", "needs_edits_choice", b"needs_edits_choice", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "is_merge_on_put_withheld", b"is_merge_on_put_withheld", "layout", b"layout", "needs_edits_choice", b"needs_edits_choice", "ordered_rule", b"ordered_rule", "properties", b"properties", "transition", b"transition", "upgrades", b"upgrades", "usage", b"usage", "uses_write_tokens", b"uses_write_tokens", "validator_level", b"validator_level"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1623,6 +1623,7 @@ class ExplainResponse(_message.Message):
     REMOVED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     VARIANTS_FIELD_NUMBER: _builtins.int
+    STEPS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """The node that answered."""
     partition: _builtins.int
@@ -1657,6 +1658,10 @@ class ExplainResponse(_message.Message):
     def variants(self) -> _containers.RepeatedCompositeFieldContainer[_kv_pb2.Value]:
         """In a bucket that merges edits, if fields are in conflict: the documents among which the bucket's policy chooses."""
 
+    @_builtins.property
+    def steps(self) -> _containers.RepeatedCompositeFieldContainer[Global___SaveStep]:
+        """What the three-way saves in the merge log have done, the earliest first; the last 100 steps."""
+
     def __init__(
         self,
         *,
@@ -1671,14 +1676,76 @@ class ExplainResponse(_message.Message):
         removed: _abc.Iterable[Global___FieldValues] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         variants: _abc.Iterable[_kv_pb2.Value] | None = ...,
+        steps: _abc.Iterable[Global___SaveStep] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "conflicts", b"conflicts", "is_equal", b"is_equal", "n", b"n", "node", b"node", "partition", b"partition", "removed", b"removed", "replicas", b"replicas", "unanswered", b"unanswered", "variants", b"variants", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "conflicts", b"conflicts", "is_equal", b"is_equal", "n", b"n", "node", b"node", "partition", b"partition", "removed", b"removed", "replicas", b"replicas", "steps", b"steps", "unanswered", b"unanswered", "variants", b"variants", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ExplainResponse: _TypeAlias = ExplainResponse  # noqa: Y015
+
+@_typing.final
+class SaveStep(_message.Message):
+    """What a rule, `finish` or `upgrade` has made of one field during a save."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ValuesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    DOT_FIELD_NUMBER: _builtins.int
+    SAVED_AT_MS_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
+    dot: _builtins.str
+    """The save."""
+    saved_at_ms: _builtins.int
+    path: _builtins.str
+    """As in FieldValues."""
+    by: _builtins.str
+    """Such as `sum` or `finish`."""
+    @_builtins.property
+    def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """By their role: `stored`, `from`, `to`, `merged` or `result`. One that was missing is left out. Each is JSON, or for `movable` the
+        path of a list. A long one is cut short.
+        """
+
+    def __init__(
+        self,
+        *,
+        dot: _builtins.str = ...,
+        saved_at_ms: _builtins.int = ...,
+        path: _builtins.str = ...,
+        by: _builtins.str = ...,
+        values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "dot", b"dot", "path", b"path", "saved_at_ms", b"saved_at_ms", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SaveStep: _TypeAlias = SaveStep  # noqa: Y015
 
 @_typing.final
 class FieldValues(_message.Message):

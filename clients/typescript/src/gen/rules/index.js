@@ -2,4 +2,4 @@
 
 // The module "rejoin" that scripts import.
 
-export { byId, each, edited, latest, max, maxTime, min, minTime, newest, record, same, steps, union, whole } from "./rules.js";
+export { byId, each, edited, first, latest, max, maxTime, min, minTime, movable, newest, record, same, steps, sum, text, union, whole } from "./rules.js";

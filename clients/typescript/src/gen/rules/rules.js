@@ -29,7 +29,8 @@ import { anyInstant, inSeconds, instant, isRecent, RECENT_SECONDS_MIN, sortable 
  * @property {"extreme" | "time" | "steps" | "union" | "newest" | "same" | "edited" | "record" | "byId" | "own"} kind
  * @property {(a: any, b: any, ancestor: any, call: MergeCall) => any} join Only that of `edited` gets null and undefined.
  * @property {boolean} [keepsScalars] Whether `join` accepts any scalar that is given twice, and returns it.
- * @property {"auto" | "latest" | "whole" | "set" | "each"} [layout] For a bucket that merges edits, where most rules make a single value.
+ * @property {"auto" | "latest" | "whole" | "first" | "sum" | "text" | "set" | "each"} [layout] For a bucket that merges edits, where most rules make a single value.
+ * @property {{ list?: Definition }} [movable] The same object at all places that share their ids.
  * @property {Function} [own]
  * @property {unknown[]} [steps]
  * @property {string} [field] The time of `newest`, or the id of `byId`.
@@ -87,6 +88,17 @@ export const latest = equality((value) => (Array.isArray(value) ? "`latest` does
 
 /** The same for a value that changes as a whole, even if it is an object or an array. */
 export const whole = equality(() => needsEdits("whole"), "whole");
+
+/** A value that keeps what was saved first, in a bucket that merges edits. */
+const firstRule = equality(() => needsOrder("first"), "first");
+
+/** A number to which each save adds its difference, in a bucket that merges edits. */
+export const sum = equality(() => needsOrder("sum"), "sum");
+
+/** A string that merges by words, in a bucket that merges edits. */
+const textRule = equality(() => needsOrder("text"), "text");
+
+export { firstRule as first, textRule as text };
 
 /** The side that changed the value since the ancestor. Two different changes keep the siblings. */
 export const edited = rule({ kind: "edited", layout: "auto", join: joinEdited });
@@ -192,6 +204,24 @@ export function byId(field, item) {
 }
 
 /**
+ * A list whose items can move between all places that use the returned rule, in a bucket that merges edits.
+ * @param {(self: Rule, b: any) => any} list A `byId` or `union`. For a tree, a function that makes one from the rule itself.
+ * @returns {Rule}
+ */
+export function movable(list) {
+  /** @type {NonNullable<Definition["movable"]>} */
+  const shared = {};
+  // To all that walk through a rule, the inner lists of a tree are single values.
+  const self = rule({ ...definitionOf(equality(() => needsOrder("movable")), ""), movable: shared });
+  const given = definitions.get(typeof list === "function" && !definitions.has(list) ? list(self, undefined) : list);
+  if (given?.movable || (given?.kind !== "byId" && given?.kind !== "union")) {
+    throw new TypeError('`movable` takes `union` or a `byId`, as in movable(byId("id", record({}, latest)))');
+  }
+  shared.list = given;
+  return rule({ ...given, movable: shared });
+}
+
+/**
  * Throws unless `given` can serve as a rule.
  * @param {any} given
  * @param {string} what
@@ -200,7 +230,7 @@ export function byId(field, item) {
 export function definitionOf(given, what) {
   if (isObject(given)) throw new TypeError(`${what} is an object; write record({…}) around it`);
   if (typeof given !== "function") throw new TypeError(`${what} must be a rule, such as \`max\`, or a function of two values`);
-  if ([steps, newest, record, each, byId].includes(given)) throw new TypeError(`${what} needs its arguments: ${given.name}(…)`);
+  if ([steps, newest, record, each, byId, movable].includes(given)) throw new TypeError(`${what} needs its arguments: ${given.name}(…)`);
   if (given === Math.max || given === Math.min) throw new TypeError(`${what} is Math.${given.name}; import \`${given.name}\` instead`);
   /** @type {Definition["join"]} */
   const join = (a, b, ancestor, call) => {
@@ -285,6 +315,11 @@ function equality(advice, layout) {
 /** @type {(name: string) => string} */
 function needsEdits(name) {
   return `\`${name}\` cannot tell which was saved later; it works only in the resolver of a bucket with \`--edits\`, and not inside a function of your own`;
+}
+
+/** @type {(name: string) => string} */
+function needsOrder(name) {
+  return `\`${name}\` merges only saves that were made under it, in a bucket with \`--edits\`, and not inside a function of your own`;
 }
 
 /** @type {Definition["join"]} */

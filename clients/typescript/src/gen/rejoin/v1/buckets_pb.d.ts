@@ -973,10 +973,18 @@ export declare type Bucket = Message<"rejoin.v1.Bucket"> & {
 
   /**
    * In a bucket that merges edits: how its documents are split, as JSON in the form of a resolver's extra `fields`. Otherwise empty.
+   * Movable lists appear as plain ones, and a tree down to eight levels.
    *
    * @generated from field: string layout = 29;
    */
   layout: string;
+
+  /**
+   * Something in the bucket's rule that makes each save a three-way merge which needs a majority, such as `sum`. Otherwise empty.
+   *
+   * @generated from field: string ordered_rule = 30;
+   */
+  orderedRule: string;
 };
 
 /**

@@ -1704,6 +1704,13 @@ export declare type ExplainResponse = Message<"rejoin.v1.ExplainResponse"> & {
    * @generated from field: repeated rejoin.v1.Value variants = 11;
    */
   variants: Value[];
+
+  /**
+   * What the three-way saves in the merge log have done, the earliest first; the last 100 steps.
+   *
+   * @generated from field: repeated rejoin.v1.SaveStep steps = 12;
+   */
+  steps: SaveStep[];
 };
 
 /**
@@ -1711,6 +1718,53 @@ export declare type ExplainResponse = Message<"rejoin.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export declare const ExplainResponseSchema: GenMessage<ExplainResponse>;
+
+/**
+ * What a rule, `finish` or `upgrade` has made of one field during a save.
+ *
+ * @generated from message rejoin.v1.SaveStep
+ */
+export declare type SaveStep = Message<"rejoin.v1.SaveStep"> & {
+  /**
+   * The save.
+   *
+   * @generated from field: string dot = 1;
+   */
+  dot: string;
+
+  /**
+   * @generated from field: uint64 saved_at_ms = 2;
+   */
+  savedAtMs: bigint;
+
+  /**
+   * As in FieldValues.
+   *
+   * @generated from field: string path = 3;
+   */
+  path: string;
+
+  /**
+   * Such as `sum` or `finish`.
+   *
+   * @generated from field: string by = 4;
+   */
+  by: string;
+
+  /**
+   * By their role: `stored`, `from`, `to`, `merged` or `result`. One that was missing is left out. Each is JSON, or for `movable` the
+   * path of a list. A long one is cut short.
+   *
+   * @generated from field: map<string, string> values = 5;
+   */
+  values: { [key: string]: string };
+};
+
+/**
+ * Describes the message rejoin.v1.SaveStep.
+ * Use `create(SaveStepSchema)` to create a new message.
+ */
+export declare const SaveStepSchema: GenMessage<SaveStep>;
 
 /**
  * One field of a document. Values are JSON, cut off after 1,000 characters.
