@@ -43,6 +43,7 @@ export function push(source, searches = 0) {
       return call("validate", String(key), Buffer.from(value), parts, json(params), Buffer.from(key));
     },
     upgrade: (text) => ask("resolve", [Buffer.from(text)], { upgrade: Buffer.from("") }),
+    finish: (merged, stored = {}, from = {}, to = merged) => ask("resolve", [merged, stored, from, to].map(json), { finish: Buffer.from("") }),
     logged: () => packed.logged.splice(0),
     bind(params) {
       call("checkParams", json(params));
