@@ -7,13 +7,14 @@ export type { ApplyItem, ApplyOptions, OmitValueOption, RawOption, ScanOptions, 
 export type { ChangePage, ChangesOptions, FeedChange } from "./changes.ts";
 export type { Token } from "./channel.ts";
 export type { Binding, BucketOptions, Client, Session } from "./client.ts";
-export { bytes, type Codec, json, text } from "./codec.ts";
+export { bytes, type Codec, json } from "./codec.ts";
 export type { OpenDocument } from "./document.ts";
 export { type Outcome, RefusedError, RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.ts";
 export type { ClusterOptions, RequestOptions } from "./nodes.ts";
 export type { Plugin, ResolverModule } from "./plugins.ts";
 export type { Effect } from "./retry.ts";
 export * from "./script.ts";
+export { text } from "./text.ts";
 export type { CartHandle, CounterHandle, ExtremeHandle, Handle, Json, MapHandle, SetHandle } from "./types.ts";
 export type {
   Applied,

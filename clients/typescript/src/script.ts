@@ -93,10 +93,21 @@ export type Upgrade<Value, Earlier = Partial<Value>, Params = AnyParams> = (
   call: ScriptCall<Params>,
 ) => Value;
 
-/** One of the exported `cases`: inputs of `merge`, `validate` or `apply`, and the result that each push checks. */
+/** The three documents of a save. `stored` is `{}` for a new key, and so is the `from` of a writer without defaults. */
+export interface FinishCall<Value, Params = AnyParams> extends ScriptCall<Params> {
+  stored: Partial<Value>;
+  from: Partial<Value>;
+  to: Value;
+}
+
+/** The export `finish`. It returns the document to store, or throws to refuse the save. */
+export type Finish<Value, Params = AnyParams> = (merged: Value, call: FinishCall<Value, Params>) => Value;
+
+/** One of the exported `cases`: saves, or inputs of `merge`, `validate` or `apply`, and the result that each push checks. */
 export type Case<Value = unknown, Operation = unknown> = { name?: string } & Partial<ScriptCall<unknown>> &
   (
     | ({ siblings: Value[]; ancestor?: Value } & ({ merged: Value } | { keepSiblings: true }))
+    | ({ from: Value; saves: Value[] } & ({ merged: Value } | { keepSiblings: true } | { refused: true | string }))
     | ({ next?: Value } & Partial<OutcomeCall<Value, Operation, unknown>> & ({ ok: true } | { refused: true | string }))
     | ({ operations: Operation[]; siblings?: Value[] } & ({ view: unknown } | { refused: true | string }))
   );

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { canonical } from "../src/canonical.ts";
-import type { Apply, Case, Merge, Shape, Upgrade, Validate, ValidateWrite, View } from "../src/node.ts";
-import { connect, edited, record, text, union } from "../src/node.ts";
+import type { Apply, Case, Finish, Merge, Shape, Upgrade, Validate, ValidateWrite, View } from "../src/node.ts";
+import { byId, connect, edited, first, latest, movable, record, sum, text, union } from "../src/node.ts";
 
 test("a rule gives the same text here as on a node", { timeout: 300_000 }, async (t) => {
   const { REJOIN_NODES = "", REJOIN_CA = "", REJOIN_TOKEN: token } = process.env;
@@ -57,4 +57,19 @@ test("a rule takes an ancestor, and a script's exports have types", () => {
   ((next) => void next.likes) satisfies ValidateWrite<Post>;
   // @ts-expect-error A field takes a rule, not its name.
   assert.throws(() => record({ likes: "max" }), TypeError);
+});
+
+test("the rules of three-way saves have types, and `text` is both a rule and a codec", () => {
+  const tasks = movable((self) => byId("id", record({ hours: sum, steps: self }, latest)));
+  const merge = record({ tasks, tags: movable(union), done: movable(byId("id", latest)), notes: text, builder: first });
+  assert.throws(() => merge({ notes: "a" }, { notes: "b" }), /`text` merges only saves/);
+  assert.equal(text.decode(text.encode("é")), "é");
+  // @ts-expect-error It takes a rule, not its name.
+  assert.throws(() => movable("union"), TypeError);
+
+  type Job = { hours: number };
+  ((job, { stored }) => ({ hours: Math.max(job.hours, stored.hours ?? 0) })) satisfies Finish<Job>;
+  // @ts-expect-error It returns the document.
+  (() => {}) satisfies Finish<Job>;
+  ({ from: { hours: 1 }, saves: [{ hours: 2 }, { hours: 2 }], merged: { hours: 3 } }) satisfies Case<Job>;
 });
