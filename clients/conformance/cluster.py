@@ -199,6 +199,9 @@ class Cluster:
     def create_bucket(self, bucket: str, *options: str) -> None:
         self._run("--server", self._url(self.nodes["n1"].port), "bucket", "create", bucket, *options)
 
+    def set_bucket(self, bucket: str, *options: str) -> None:
+        self._run("--server", self._url(self.nodes["n1"].port), "bucket", "set", bucket, *options)
+
     def push_plugin(self, file: Path) -> None:
         self._run("--server", self._url(self.nodes["n1"].port), "plugin", "push", str(file))
 

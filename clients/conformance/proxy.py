@@ -19,18 +19,20 @@ CHUNK_BYTES = 64 * 1024
 
 
 class Trap:
-    """Counts the messages that contain a marker, at all proxies together. The first one is cut, or its answer."""
+    """Counts the messages that contain a marker, at all proxies together. The first one may be cut, or its answer."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self.marker = b""
         self.sent = 0
         self._awaits_answer = False
+        self._only_counts = False
         # The connection of the first message.
         self._caught: socket.socket | None = None
 
-    def arm(self, marker: bytes, *, awaits_answer: bool = False) -> None:
+    def arm(self, marker: bytes, *, awaits_answer: bool = False, only_counts: bool = False) -> None:
         with self._lock:
+            self._only_counts = only_counts
             self.marker, self.sent, self._awaits_answer, self._caught = marker, 0, awaits_answer, None
 
     def cuts(self, connection: socket.socket, before: bytes, chunk: bytes) -> bool:
@@ -39,6 +41,8 @@ class Trap:
             if not self.marker or self.marker not in before[1 - len(self.marker) :] + chunk:
                 return False
             self.sent += 1
+            if self._only_counts:
+                return False
             if self.sent == 1:
                 self._caught = connection
             return self.sent == 1 and not self._awaits_answer

@@ -198,11 +198,13 @@ impl Adapter {
         let fields = document.value.as_object_mut().context("not an object")?;
         fields.extend(request.set.clone());
         fields.retain(|name, _| !request.remove.contains(name));
-        match request.method.as_str() {
-            "save" => document.save().await?,
-            "settle" => document.settle().await?,
-            "reload" => document.reload().await?,
-            "delete" => document.delete().await?,
+        match (request.method.as_str(), request.condition()) {
+            ("save", None) => document.save().await?,
+            ("save", Some(condition)) => document.save_if(condition).await?,
+            ("settle", None) => document.settle().await?,
+            ("settle", Some(condition)) => document.settle_if(condition).await?,
+            ("reload", _) => document.reload().await?,
+            ("delete", _) => document.delete().await?,
             _ => {}
         }
         let warned = !document.warnings().is_empty();
@@ -228,14 +230,20 @@ impl Adapter {
         // `kept` changes nothing here, because no reference outlives a save.
         if request.method == "save_copy" {
             copy.edit(&request.steps)?;
-            document.save_copy(copy.clone()).await?;
+            match request.condition() {
+                Some(condition) => document.save_copy_if(copy.clone(), condition).await?,
+                None => document.save_copy(copy.clone()).await?,
+            }
             return Ok(json!({}));
         }
         document.value.edit(&request.steps)?;
         if request.method == "dump" {
             return Ok(json!({"dump": document.dump()?}));
         }
-        document.save().await?;
+        match request.condition() {
+            Some(condition) => document.save_if(condition).await?,
+            None => document.save().await?,
+        }
         Ok(json!({}))
     }
 

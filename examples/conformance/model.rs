@@ -10,12 +10,22 @@ use serde_json::Value as Json;
 pub struct Model {
     title: String,
     size: i64,
+    balance: Balance,
     address: Address,
     #[serde(skip_serializing_if = "Option::is_none")]
     billing: Option<Address>,
     slots: Vec<Time>,
     items: Vec<Item>,
     log: Vec<Entry>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Balance(i64);
+
+impl Default for Balance {
+    fn default() -> Self {
+        Self(100)
+    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -72,6 +82,7 @@ impl Model {
             match step.first().and_then(Json::as_str).unwrap_or_default() {
                 "set_title" => self.title = text()?,
                 "set_size" => self.size = number()?,
+                "add_balance" => self.balance.0 += number()?,
                 "set_city" => self.address.city = text()?,
                 "set_zip" => self.address.zip = text()?,
                 "bill_city" => self.billing.insert(Address::default()).city = text()?,

@@ -47,6 +47,8 @@ type preparedSave struct {
 	to, edited []byte
 	// The paths in to that the type has filled in.
 	defaults jsonText
+	// Every repeat keeps it, whatever the options of that call are.
+	condition rejoinpb.Condition
 }
 
 func (s *preparedSave) operation() []byte {
@@ -90,6 +92,9 @@ func (d *Document[T]) Exists() bool {
 // After [ErrUnknownOutcome], call Save again: it repeats the request under the same id. DOCUMENT_GONE means that the
 // document was deleted or has expired; call [Document.Reload] to start again. UNCLEAR_EDIT means that the changes to
 // an array cannot be matched to its stored items, which hold more than a T does.
+//
+// With [WithCondition] and CONDITION_IF_CONTEXT, it fails with CONDITION_FAILED if another writer has changed the key
+// since this document was read or saved. A repeat after an unknown outcome keeps the condition.
 func (d *Document[T]) Save(ctx context.Context, options ...WriteOption) error {
 	return d.saveAndShow(ctx, false, options)
 }
@@ -180,7 +185,13 @@ func (d *Document[T]) save(ctx context.Context, settles bool, options []WriteOpt
 			return Applied{}, err
 		}
 	}
-	applied, err := d.send(ctx, save, options)
+	var asked rejoinpb.PutRequest
+	if err := setOptions(&asked, options); err != nil {
+		return Applied{}, err
+	}
+	attempt := *save
+	attempt.condition = cmp.Or(asked.Condition, save.condition)
+	applied, err := d.send(ctx, &attempt, options)
 	if err == nil {
 		d.traces.onSaved()
 	}
@@ -210,11 +221,12 @@ func (d *Document[T]) refreshLayout(ctx context.Context) {
 
 func (d *Document[T]) prepare(edited []byte, settles bool) (*preparedSave, error) {
 	if !d.Exists() {
-		save := &preparedSave{newBase(d.base.context), edited, edited, findDefaults[T](textOf(d.defaults), textOf(edited), d.layout)}
-		if d.defaults != nil {
-			save.from = newBase(d.base.context, d.defaults)
+		from := d.defaults
+		if from == nil {
+			from = []byte("{}") // Without "from", the save could not merge with that of another creator.
 		}
-		return save, nil
+		defaults := findDefaults[T](textOf(d.defaults), textOf(edited), d.layout)
+		return &preparedSave{from: newBase(d.base.context, from), to: edited, edited: edited, defaults: defaults}, nil
 	}
 	from, chosen := d.base.documents[:1], 0
 	if settles {
@@ -225,7 +237,8 @@ func (d *Document[T]) prepare(edited []byte, settles bool) (*preparedSave, error
 	if err != nil {
 		return nil, err
 	}
-	return &preparedSave{newBase(d.base.context, from...), []byte(to), edited, findDefaults[T](stored, to, d.layout)}, nil
+	defaults := findDefaults[T](stored, to, d.layout)
+	return &preparedSave{from: newBase(d.base.context, from...), to: []byte(to), edited: edited, defaults: defaults}, nil
 }
 
 func (d *Document[T]) onSaved(ctx context.Context, applied Applied, options []WriteOption) error {
@@ -257,20 +270,22 @@ func (d *Document[T]) confirm(ctx context.Context, options []WriteOption) error 
 }
 
 func (d *Document[T]) send(ctx context.Context, save *preparedSave, options []WriteOption) (Applied, error) {
-	named := append(slices.Clip(options), WithCausalContext(save.from.context), WithRequestID(save.from.requestID))
+	named := append(slices.Clip(options), WithCausalContext(save.from.context), WithRequestID(save.from.requestID), WithCondition(save.condition))
 	applied, err := d.bucket.Apply(ctx, d.key, save.operation(), named...)
-	// After REQUEST_ID_FORGOTTEN and until a reload, a new save could make the same changes a second time.
-	if errors.Is(err, ErrRefused) && Reason(err) != "REQUEST_ID_FORGOTTEN" {
-		d.pending = nil
+	// While an earlier attempt may be stored, a new save could make the same changes a second time.
+	if errors.Is(err, ErrRefused) {
+		if slices.Contains(finalRefusals, Reason(err)) {
+			d.pending = nil
+		}
 	} else if !errors.Is(err, ErrUnavailable) {
 		d.pending = save
 	}
 	// A node of 0.5.0 does not know "defaults", and takes those in "from" for a document that was deleted.
 	if Reason(err) == "OPERATION_REFUSED" && save.defaults != absent {
-		return d.send(ctx, &preparedSave{save.from, save.to, save.edited, absent}, options)
+		return d.send(ctx, &preparedSave{save.from, save.to, save.edited, absent, save.condition}, options)
 	}
 	if Reason(err) == "DOCUMENT_GONE" && !d.Exists() && len(save.from.documents) > 0 {
-		return d.send(ctx, &preparedSave{newBase(save.from.context), save.to, save.edited, absent}, options)
+		return d.send(ctx, &preparedSave{newBase(save.from.context), save.to, save.edited, absent, save.condition}, options)
 	}
 	d.Warnings = append(d.Warnings, applied.Warnings...)
 	return applied, err

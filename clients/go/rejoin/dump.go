@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+
+	"rejoin.example/rejoin.git/clients/go/rejoin/rejoinpb"
 )
 
 const dumpFormat = 1
@@ -33,11 +35,12 @@ type dumpedDocument struct {
 }
 
 type dumpedSave struct {
-	RequestID []byte   `json:"request_id"`
-	From      [][]byte `json:"from"`
-	To        []byte   `json:"to"`
-	Edited    []byte   `json:"edited"`
-	Defaults  jsonText `json:"defaults"`
+	RequestID []byte             `json:"request_id"`
+	From      [][]byte           `json:"from"`
+	To        []byte             `json:"to"`
+	Edited    []byte             `json:"edited"`
+	Defaults  jsonText           `json:"defaults"`
+	Condition rejoinpb.Condition `json:"condition,omitempty"`
 }
 
 // Dump returns the document as JSON for [Bucket.Restore] or [RestoreAs]: its key and context, what is stored, your
@@ -52,7 +55,7 @@ func (d *Document[T]) Dump() ([]byte, error) {
 		Stored: d.base.documents, Seen: d.seen, Defaults: d.defaults, Edited: edited,
 	}
 	if save := d.pending; save != nil {
-		dumped.Pending = &dumpedSave{save.from.requestID, save.from.documents, save.to, save.edited, save.defaults}
+		dumped.Pending = &dumpedSave{save.from.requestID, save.from.documents, save.to, save.edited, save.defaults, save.condition}
 	}
 	state, err := json.Marshal(dumped)
 	if err != nil {
@@ -95,7 +98,7 @@ func RestoreAs[T any](b *Bucket, dump []byte) (*Document[T], error) {
 		if err != nil {
 			return nil, err
 		}
-		d.pending = &preparedSave{newBase(dumped.Context, save.From...), save.To, edited[0], save.Defaults}
+		d.pending = &preparedSave{newBase(dumped.Context, save.From...), save.To, edited[0], save.Defaults, save.Condition}
 		d.pending.from.requestID = save.RequestID
 	}
 	if d.Value, err = decodeDocument[T](dumped.Edited); err != nil {

@@ -18,6 +18,20 @@ import (
 // The saves of a batch that are in flight together; few enough that none spends its time waiting in line.
 const batchSavesMax = 32
 
+// A node gives these only if it has no receipt for the save. Other refusals say nothing about an earlier attempt.
+var finalRefusals = []string{
+	"BAD_CONTEXT",
+	"BASE_REQUIRED",
+	"CONDITION_FAILED",
+	"DOCUMENT_GONE",
+	"KEY_FULL",
+	"OPERATION_REFUSED",
+	"REFUSED_BY_VALIDATOR",
+	"TYPE_FAILED",
+	"VALIDATOR_FAILED",
+	"WRITE_CONFLICT",
+}
+
 // saveBase is what a writer has read or written last: no document, one, or siblings.
 type saveBase struct {
 	context   CausalContext
@@ -100,6 +114,10 @@ func (b *Bucket) putOrSave(ctx context.Context, request *rejoinpb.PutRequest, ba
 func (b *Bucket) save(ctx context.Context, put *rejoinpb.PutRequest, base *saveBase) (Written, error) {
 	options := proto.Clone(put).(*rejoinpb.PutRequest)
 	options.Value, options.ContentType = nil, ""
+	if len(base.documents) == 0 {
+		// Without "from", the save could not merge with that of another creator.
+		base = &saveBase{documents: [][]byte{[]byte("{}")}, requestID: base.requestID}
+	}
 	// The caller goes on from its own value, so it needs the context of that, and no view.
 	request := &rejoinpb.ApplyRequest{Operation: base.operation(put.Value), RequestId: base.requestID, OmitValue: true}
 	if err := copyFields(options, request, "a save"); err != nil {

@@ -100,7 +100,8 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 			return Written{}, err
 		}
 		written, err := b.putOrSave(ctx, request, base, withAttributesOf(reply.Values))
-		isConflict := Reason(err) == "CONDITION_FAILED" || Reason(err) == "WRITE_CONFLICT"
+		// The rule of a bucket that merges edits would refuse the same change again.
+		isConflict := Reason(err) == "CONDITION_FAILED" || Reason(err) == "WRITE_CONFLICT" && !b.description(ctx).mergesEdits
 		if isLast || !isConflict || isStrict && time.Now().After(deadline) {
 			written.IsUnconditional = isLast && err == nil
 			return written, err

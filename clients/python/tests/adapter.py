@@ -50,6 +50,7 @@ class Line(pydantic.BaseModel):
 class Model(pydantic.BaseModel):
     title: str = ""
     size: int = 0
+    balance: int = 100
     address: Address = Address()
     billing: Address | None = pydantic.Field(default=None, exclude_if=lambda billing: billing is None)
     slots: list[datetime] = []
@@ -125,6 +126,8 @@ def take_step(model: Model, step: list[Any]) -> None:
             setattr(model.address, name.removeprefix("set_"), value)
         case ["bill_city" | "bill_zip" as name, value]:
             model.billing = Address(**{name.removeprefix("bill_"): value})
+        case ["add_balance", amount]:
+            model.balance += amount
         case ["remove_slot", index]:
             del model.slots[index]
         case ["remove_item", index]:
@@ -153,9 +156,9 @@ def edit_model(request: Json) -> Json:
         case "dump":
             return {"dump": document.dump()}
         case "save_copy":
-            document.save_copy(own_copy)
+            document.save_copy(own_copy, **given(request, "condition"))
         case _:
-            document.save()
+            document.save(**given(request, "condition"))
     return document_reply(document)
 
 
@@ -197,7 +200,7 @@ def serve(request: Json) -> Json:
             document.value |= request.get("set", {})
             for name in request.get("remove", []):
                 del document.value[name]
-            getattr(document, request["method"])()
+            getattr(document, request["method"])(**given(request, "condition"))
             return document_reply(document)
         case "next":
             event = next(watches[request["watch"]])

@@ -289,7 +289,14 @@ def test_a_missing_key_has_no_value_if_the_type_has_required_fields(model: Any) 
         save(document)
     document.value = model(id=1)
     save(document)
-    assert store.saves[0][0] == '{"from":null,"to":{"id":1,"name":"","at":null},"defaults":[["name"],["at"]]}'
+    assert store.saves[0][0] == '{"from":{},"to":{"id":1,"name":"","at":null},"defaults":[["name"],["at"]]}'
+
+
+def test_a_save_takes_no_other_condition() -> None:
+    document, store = opened("{}")
+    with pytest.raises(ValueError, match="if-context"):
+        asyncio.run(document.save(condition="if-absent"))  # type: ignore[arg-type]
+    assert not store.saves
 
 
 def test_a_generated_default_is_no_edit() -> None:

@@ -2,7 +2,7 @@
 
 export type { BatchResult } from "./batch.ts";
 export type { Attributes, Bucket, KeysOptions, PutItem, ReadQuorum, WriteQuorum } from "./bucket.ts";
-export type { DeleteOptions, ForceOption, GetOptions, PutOptions, UpdateOptions } from "./bucket.ts";
+export type { DeleteOptions, ForceOption, GetOptions, PutOptions, SaveOptions, UpdateOptions } from "./bucket.ts";
 export type { ApplyItem, ApplyOptions, OmitValueOption, RawOption, ScanOptions, WriteOptions } from "./bucket.ts";
 export type { ChangePage, ChangesOptions, FeedChange } from "./changes.ts";
 export type { Token } from "./channel.ts";

@@ -117,6 +117,14 @@ export interface WriteOptions extends WriteQuorum, RequestOptions {
   requireFirstPrimary?: boolean;
 }
 
+export interface SaveOptions extends WriteOptions {
+  /**
+   * Fail with `CONDITION_FAILED` if another writer has changed the key since the document was read or saved. A repeat
+   * after an unknown outcome keeps the condition.
+   */
+  onlyIf?: "unchanged";
+}
+
 export interface DeleteOptions extends WriteOptions {
   /** From the previous get or put of the key. Default: the session's latest, or none. */
   context?: Context;
@@ -499,6 +507,8 @@ export class Bucket<T> {
       } catch (error) {
         if (!isRefusal(error, "CONDITION_FAILED", "WRITE_CONFLICT")) throw error;
         if (isUnconditional || (strict && deadline.hasPassed)) throw error;
+        // The rule of a bucket that merges edits would refuse the same change again.
+        if (isRefusal(error, "WRITE_CONFLICT") && (await this.#mergesEdits(this.#nodes.deadline(options)))) throw error;
       }
       const pauseMs = Math.random() * Math.min(UPDATE_PAUSE_MS * 2 ** conflicts, UPDATE_PAUSE_MS_MAX);
       await sleep(Math.min(pauseMs, deadline.left().timeoutMs), options.signal);

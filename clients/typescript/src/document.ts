@@ -2,7 +2,7 @@
 //
 // Invariant: `value` differs from what the base has seen only by the application's own changes.
 
-import type { Bucket, GetOptions, WriteOptions } from "./bucket.ts";
+import type { Bucket, GetOptions, SaveOptions, WriteOptions } from "./bucket.ts";
 import { type Codec, decodeText, encodeText, isJsonCodec, mayFillIn, snapshotOf } from "./codec.ts";
 import { Detached } from "./detached.ts";
 import { type DocumentState, encodeDump } from "./dump.ts";
@@ -15,7 +15,7 @@ import { AUTO, type Layout } from "./layout.ts";
 import type { RequestOptions } from "./nodes.ts";
 import { changedPartsOf } from "./outline.ts";
 import { Splitter } from "./parts.ts";
-import { Base, roundTrip, type Save, sendSave } from "./save.ts";
+import { Base, FINAL_REFUSALS, roundTrip, type Save, sendSave } from "./save.ts";
 import { undoesMerge } from "./stale.ts";
 import { checkOptions } from "./unknown-options.ts";
 import { type Applied, type Context, type Read, versionsOf } from "./values.ts";
@@ -116,15 +116,15 @@ export class OpenDocument<T> {
    * array were changed at once, and that a wrong guess would lose what the codec does not show of them, or that the
    * codec would not read a change back.
    */
-  async save(options: WriteOptions = {}): Promise<void> {
-    checkOptions("save", options, known.WRITE);
-    return this.#inTurn(() => this.#saveAndShow(options, false));
+  async save(options: SaveOptions = {}): Promise<void> {
+    const [write, isConditional] = splitCondition("save", options);
+    return this.#inTurn(() => this.#saveAndShow(write, false, isConditional));
   }
 
   /** As `save`, and `value` also decides every field in which the `siblings` differ. */
-  async settle(options: WriteOptions = {}): Promise<void> {
-    checkOptions("settle", options, known.WRITE);
-    return this.#inTurn(() => this.#saveAndShow(options, true));
+  async settle(options: SaveOptions = {}): Promise<void> {
+    const [write, isConditional] = splitCondition("settle", options);
+    return this.#inTurn(() => this.#saveAndShow(write, true, isConditional));
   }
 
   /**
@@ -132,15 +132,15 @@ export class OpenDocument<T> {
    * `open`, `save` or `reload` last showed it. `value` then is `copy`, without other writers' edits: `reload` shows those.
    * From the first call on, saves and reloads replace `value`, and change none of its objects.
    */
-  async saveCopy(copy: T, options: WriteOptions = {}): Promise<void> {
-    checkOptions("saveCopy", options, known.WRITE);
+  async saveCopy(copy: T, options: SaveOptions = {}): Promise<void> {
+    const [write, isConditional] = splitCondition("saveCopy", options);
     return this.#inTurn(async () => {
       const edited = encodeText(this.#home.codec, copy);
       this.#value = copy;
       this.#holdsCopies = true;
       this.#unread = this.#suspect = undefined;
-      const save = await this.#prepare(edited, await this.#home.layout(options), options, false);
-      await this.#sendAsOwn(save, options);
+      const save = await this.#prepare(edited, await this.#home.layout(write), write, false);
+      await this.#sendAsOwn(isConditional ? { ...save, isConditional } : save, write);
     });
   }
 
@@ -188,7 +188,7 @@ export class OpenDocument<T> {
     return done;
   }
 
-  async #saveAndShow(options: WriteOptions, settles: boolean): Promise<void> {
+  async #saveAndShow(options: WriteOptions, settles: boolean, isConditional: boolean): Promise<void> {
     const edited = encodeText(this.#home.codec, this.#value);
     if (!settles) this.#detached.check(this.#value);
     const identities = this.#identities();
@@ -197,7 +197,7 @@ export class OpenDocument<T> {
     if (suspect !== undefined && undoesMerge(suspect, this.#base.seen, edited, layout)) throw staleValue();
     const splitter = new Splitter();
     const save = await this.#prepare(edited, layout, options, settles, identities, splitter);
-    const applied = await this.#send(save, options, false);
+    const applied = await this.#send(isConditional ? { ...save, isConditional } : save, options, false);
     this.#unread = this.#suspect = undefined;
     this.#shown = { seen: edited, identities };
     // The save is stored, so what follows must not fail it.
@@ -274,12 +274,13 @@ export class OpenDocument<T> {
           context,
           requestId,
           omitValue,
+          applyIf: save.isConditional ? "unchanged" : undefined,
         });
         this.warnings = [...new Set([...this.warnings, ...(applied.warnings ?? [])])];
         return applied;
       } catch (error) {
-        // After REQUEST_ID_FORGOTTEN and until a reload, a new save could make the same changes a second time.
-        if (error instanceof RefusedError && error.reason !== "REQUEST_ID_FORGOTTEN") this.#pending = undefined;
+        // While an earlier attempt may be stored, a new save could make the same changes a second time.
+        if (error instanceof RefusedError) this.#pending = FINAL_REFUSALS.has(error.reason) ? undefined : earlier;
         if (error instanceof UnavailableError) this.#pending = earlier;
         throw error;
       }
@@ -344,6 +345,15 @@ export class OpenDocument<T> {
     this.#pending = undefined;
     this.siblings = [];
   }
+}
+
+/** The condition is for one save, and the other options are for all requests of the call. */
+function splitCondition(call: string, options: SaveOptions): [WriteOptions, isConditional: boolean] {
+  checkOptions(call, options, known.SAVE);
+  // The `signal` of an `AbortController` is inherited, so it is not among the rest.
+  const { onlyIf, signal, ...rest } = options;
+  if (onlyIf && onlyIf !== "unchanged") throw new TypeError(`onlyIf of ${call} must be unchanged, not ${onlyIf}`);
+  return [{ ...rest, signal }, Boolean(onlyIf)];
 }
 
 function staleValue(): RefusedError {

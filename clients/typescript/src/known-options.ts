@@ -54,6 +54,7 @@ export const WATCH = { prefix: true, signal: true } satisfies Known<
 >;
 
 export const WRITE = { ...WRITE_QUORUM, ...REQUEST, requireFirstPrimary: true } satisfies Known<bucket.WriteOptions>;
+export const SAVE = { ...WRITE, onlyIf: true } satisfies Known<bucket.SaveOptions>;
 export const DELETE = { ...WRITE, context: true, onlyIf: true, force: true } satisfies Known<
   bucket.DeleteOptions & bucket.ForceOption
 >;

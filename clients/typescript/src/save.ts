@@ -15,6 +15,20 @@ import { patch, type Place } from "./patch.ts";
 import { type Doubts, readBack } from "./read-back.ts";
 import { type Context, contextOf } from "./values.ts";
 
+/** A node gives these only if it has no receipt for the save. Other refusals say nothing about an earlier attempt. */
+export const FINAL_REFUSALS: ReadonlySet<string | undefined> = new Set([
+  "BAD_CONTEXT",
+  "BASE_REQUIRED",
+  "CONDITION_FAILED",
+  "DOCUMENT_GONE",
+  "KEY_FULL",
+  "OPERATION_REFUSED",
+  "REFUSED_BY_VALIDATOR",
+  "TYPE_FAILED",
+  "VALIDATOR_FAILED",
+  "WRITE_CONFLICT",
+]);
+
 export interface Save {
   context: Context;
   requestId: string;
@@ -22,10 +36,12 @@ export interface Save {
   to: string;
   /** The encoding of the value that `to` was made from. */
   edited: string;
-  /** `from` is no stored document, but the codec's defaults. */
+  /** `from` is no stored document, but the codec's defaults, or `{}`. */
   isFromDefaults: boolean;
   /** The parts of `to` that the codec has filled in, as JSON. */
   defaults?: string | undefined;
+  /** It is stored only if the key is unchanged. Every repeat keeps that condition. */
+  isConditional?: boolean;
 }
 
 /** What a writer has read or written last: no document, one, or siblings. */
@@ -68,7 +84,7 @@ export class Base {
   ): Save {
     const save = this.#change(edited, codec, { layout, identities, splitter });
     if (!mayFillIn(codec) || !(isJsonCodec(codec) || isJson(save.to))) return save;
-    const start = (this.documents[0] ?? save.from).trim();
+    const start = (this.documents[0] ?? (save.from === "{}" ? "null" : save.from)).trim();
     const defaults = findDefaults(start, save.to.trim(), layout, splitter, (json) => roundTrip(json, codec));
     return { ...save, defaults };
   }
@@ -94,9 +110,9 @@ export class Base {
     };
     if (stored === undefined) {
       this.#defaults ??= this.seen ?? defaultsOf(codec);
-      const defaults = this.#defaults;
-      if (defaults === undefined || defaults === "{}") return { ...save, from: "null", to: keepDigits(edited) };
-      return { ...save, isFromDefaults: true, from: defaults, to: keepDigits(withChanges(defaults, defaults)) };
+      // Without `from`, the save could not merge with that of another creator.
+      const from = this.#defaults ?? "{}";
+      return { ...save, isFromDefaults: true, from, to: keepDigits(from === "{}" ? edited : withChanges(from, from)) };
     }
     const from = others.length > 0 ? `[${documents.join()}]` : stored;
     return { ...save, from, to: withChanges(stored, this.seen ?? show(stored)) };

@@ -97,7 +97,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
   },
   open: async (request) => hold(request.document, await documentsOf(request).open(request.key)),
   restore: async (request) => hold(request.document, documentsOf(request).restore(request.dump)),
-  async edit({ document: name, set, remove = [], steps = [], kept: isKept, method }) {
+  async edit({ document: name, set, remove = [], steps = [], kept: isKept, method, condition }) {
     const document = documents.get(name)!;
     const { kept, copy } = held.get(name)!;
     if (isKept) document.value = kept;
@@ -106,7 +106,8 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     for (const field of remove) delete value[field];
     for (const [step, ...given] of steps) STEPS[step]!(value as never, ...(given as never[]));
     if (method === "dump") return { dump: document.dump() };
-    await (method === "save_copy" ? document.saveCopy(copy) : document[method as "save"]());
+    const options = condition === "if-context" ? ({ onlyIf: "unchanged" } as const) : {};
+    await (method === "save_copy" ? document.saveCopy(copy, options) : document[method as "save"](options));
     return documentReply(document);
   },
   async count_field({ client, bucket, key, field }) {

@@ -8,6 +8,7 @@ const address = z.object({ city: z.string().default(""), zip: z.string().default
 export const model = z.object({
   title: z.string().default(""),
   size: z.int().default(0),
+  balance: z.int().default(100),
   address: address.prefault({}),
   billing: address.optional(),
   slots: z.array(time).default([]),
@@ -20,6 +21,7 @@ export type Model = z.infer<typeof model>;
 export const STEPS: Record<string, (value: Model, ...given: never[]) => unknown> = {
   set_title: (value, title: string) => Object.assign(value, { title }),
   set_size: (value, size: number) => Object.assign(value, { size }),
+  add_balance: (value, amount: number) => Object.assign(value, { balance: value.balance + amount }),
   set_city: ({ address }, city: string) => Object.assign(address, { city }),
   set_zip: ({ address }, zip: string) => Object.assign(address, { zip }),
   bill_city: (value, city: string) => Object.assign(value, { billing: address.parse({ city }) }),

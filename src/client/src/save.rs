@@ -8,6 +8,20 @@ use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 
+/// A node gives these only if it has no receipt for the save. Other refusals say nothing about an earlier attempt.
+pub(crate) const FINAL_REFUSALS: [&str; 10] = [
+    "BAD_CONTEXT",
+    "BASE_REQUIRED",
+    "CONDITION_FAILED",
+    "DOCUMENT_GONE",
+    "KEY_FULL",
+    "OPERATION_REFUSED",
+    "REFUSED_BY_VALIDATOR",
+    "TYPE_FAILED",
+    "VALIDATOR_FAILED",
+    "WRITE_CONFLICT",
+];
+
 /// What a writer has read or written last: no document, one, or siblings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaveBase {
@@ -62,10 +76,20 @@ impl SaveBase {
         } else {
             &put.request_id
         };
+        let operation = if self.documents.is_empty() {
+            // Without `from`, the save could not merge with that of another creator.
+            let start = Self {
+                documents: vec![Bytes::from_static(b"{}")],
+                ..self.clone()
+            };
+            start.operation(&put.value)
+        } else {
+            self.operation(&put.value)
+        };
         Some(proto::ApplyRequest {
             bucket: put.bucket.clone(),
             key: put.key.clone(),
-            operation: self.operation(&put.value),
+            operation,
             context: self.context.clone(),
             request_id: request_id.clone(),
             condition: put.condition,

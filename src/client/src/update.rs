@@ -19,9 +19,6 @@ const PAUSE: Duration = Duration::from_millis(4);
 /// Short, because a writer that rarely tries is starved by those that have just succeeded and do not pause.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// The reasons which say that another write came between.
-const CONFLICTS: [&str; 2] = ["CONDITION_FAILED", "WRITE_CONFLICT"];
-
 /// The options of [`Bucket::update_with`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[must_use]
@@ -131,7 +128,14 @@ impl Bucket {
                 Err(error) => error,
             };
             let left = deadline.saturating_sub(start.elapsed());
-            let is_conflict = matches!(&error, Error::Refused { reason, .. } if CONFLICTS.contains(&reason.as_str()));
+            let is_conflict = match &error {
+                // The rule of a bucket that merges edits would refuse the same change again.
+                Error::Refused { reason, .. } if reason == "WRITE_CONFLICT" => {
+                    self.description(self.end()).await.merges_edits != Some(true)
+                }
+                Error::Refused { reason, .. } => reason == "CONDITION_FAILED",
+                _ => false,
+            };
             if !is_conflict || is_unconditional || (!options.is_lenient && left.is_zero()) {
                 return Err(error.into());
             }

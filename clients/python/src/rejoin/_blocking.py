@@ -17,7 +17,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, 
 
 from rejoin import _green, aio
 from rejoin._codecs import codec_for
-from rejoin._options import ApplyOptions, DeleteOptions, UpdateOptions, WriteOptions
+from rejoin._options import ApplyOptions, DeleteOptions, SaveOptions, UpdateOptions, WriteOptions
 from rejoin._types import Handle
 from rejoin._values import Applied, Change, Quorum, Read, Resync, Written, as_bytes
 
@@ -242,15 +242,15 @@ class Document(Generic[T]):
         self._inner = inner
         self._turn = threading.Lock()
 
-    def save(self, **options: Unpack[WriteOptions]) -> None:
+    def save(self, **options: Unpack[SaveOptions]) -> None:
         """As `rejoin.aio.Document.save`."""
         self._run(self._inner.save(**options))
 
-    def settle(self, **options: Unpack[WriteOptions]) -> None:
+    def settle(self, **options: Unpack[SaveOptions]) -> None:
         """As `rejoin.aio.Document.settle`."""
         self._run(self._inner.settle(**options))
 
-    def save_copy(self, copy: T, **options: Unpack[WriteOptions]) -> None:
+    def save_copy(self, copy: T, **options: Unpack[SaveOptions]) -> None:
         """As `rejoin.aio.Document.save_copy`."""
         self._run(self._inner.save_copy(copy, **options))
 

@@ -370,7 +370,10 @@ class Bucket:
                 written = await self._put_or_save(request, save, self._deadline(timeout))
                 break
             except RefusedError as error:
-                is_conflict = error.reason in ("CONDITION_FAILED", "WRITE_CONFLICT")
+                is_conflict = error.reason == "CONDITION_FAILED"
+                if error.reason == "WRITE_CONFLICT":
+                    # The rule of a bucket that merges edits would refuse the same change again.
+                    is_conflict = not (await self._descriptions.get(self.name, self._deadline(timeout))).merges_edits
                 if not is_conflict or is_last or (strict and time.monotonic() >= deadline):
                     raise
             pause = random.uniform(0, min(UPDATE_PAUSE_S * (1 << min(conflicts, 16)), UPDATE_PAUSE_S_MAX))

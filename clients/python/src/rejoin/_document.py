@@ -18,9 +18,9 @@ from rejoin._dump import Dump
 from rejoin._errors import RefusedError, RejoinError, UnavailableError
 from rejoin._exact_json import Json, fingerprint, plain, write_exact
 from rejoin._layout import Layout
-from rejoin._options import ApplyOptions, DeleteOptions, WriteOptions, request_fields
+from rejoin._options import ApplyOptions, DeleteOptions, SaveOptions, WriteOptions, request_fields
 from rejoin._refresh import Refresh
-from rejoin._saves import Base, Save
+from rejoin._saves import FINAL_REFUSALS, Base, Save
 from rejoin._stale import undoes_merge
 from rejoin._values import Applied, Quorum, Read, Written
 
@@ -111,7 +111,7 @@ class Document(Generic[T]):
         """Whether the key had a document when it was last read or written."""
         return bool(self._base.documents)
 
-    async def save(self, **options: Unpack[WriteOptions]) -> None:
+    async def save(self, **options: Unpack[SaveOptions]) -> None:
         """Stores the changes to `value`, and then merges those of other writers into it.
 
         If `value` is changed while the save is in flight, it stays as it is, and the next save stores those changes.
@@ -119,25 +119,28 @@ class Document(Generic[T]):
         the same id. `DOCUMENT_GONE` means that the document was deleted or has expired; `reload` to start again.
         `UNCLEAR_EDIT` means that several changes of one list cannot be told apart. Nothing is sent then, nor if
         `value` does not fit its type, which raises `ValueError`.
+
+        With `condition="if-context"` it fails with `CONDITION_FAILED` if another writer has changed the key since this
+        document was read or saved. A repeat after an unknown outcome keeps the condition.
         """
         await self._save(options, settles=False)
 
-    async def settle(self, **options: Unpack[WriteOptions]) -> None:
+    async def settle(self, **options: Unpack[SaveOptions]) -> None:
         """As `save`, and `value` also decides every field in which the `siblings` differ."""
         await self._save(options, settles=True)
 
-    async def save_copy(self, copy: T, **options: Unpack[WriteOptions]) -> None:
+    async def save_copy(self, copy: T, **options: Unpack[SaveOptions]) -> None:
         """A save for programs that keep their own copy of the document, which lacks the edits of other writers.
 
         It stores what differs between `copy` and the previous one, or the document as it was last shown. `value` then
         is `copy`, which is never changed: `save` and `reload` show the edits of others in a new `value`.
         """
-        request_fields(options, WriteOptions)
+        is_conditional = _take_condition(options)
         async with self._turn:
             draft = self._draft.with_changes(copy, self._layout, is_copy=True)
             self._value, self._is_copy = copy, True
             self._unread = self._suspect = None
-            applied = await self._store_draft(draft, options, settles=False, omit_value=True)
+            applied = await self._store_draft(draft, options, is_conditional, settles=False, omit_value=True)
             self._go_on_from(applied.context, [draft.text])
 
     async def reload(self, *, quorum: Quorum | None = None, timeout: float | None = None) -> None:
@@ -184,28 +187,33 @@ class Document(Generic[T]):
                 reason="STALE_VALUE",
             )
 
-    async def _save(self, options: WriteOptions, *, settles: bool) -> None:
-        request_fields(options, WriteOptions)
+    async def _save(self, options: SaveOptions, *, settles: bool) -> None:
+        is_conditional = _take_condition(options)
         async with self._turn:
             draft = self._draft.with_changes(self._assigned(), self._layout)
             if not settles:
                 self._check_current(draft)
             mark = _mark(self._value if draft.seen is None else draft.seen)
-            applied = await self._store_draft(draft, options, settles=settles, omit_value=False)
+            applied = await self._store_draft(draft, options, is_conditional, settles=settles, omit_value=False)
             self._unread = self._suspect = None
             # The save is stored, so what follows must not fail it.
             with contextlib.suppress(RejoinError):
                 await self._on_saved(applied, draft.text, mark, options)
             self._unread = None if self._draft is draft else draft
 
-    async def _store_draft(self, draft: Draft, options: WriteOptions, *, settles: bool, omit_value: bool) -> Applied:
+    async def _store_draft(
+        self, draft: Draft, options: WriteOptions, is_conditional: bool, *, settles: bool, omit_value: bool
+    ) -> Applied:
         self.warnings = ()
         if self._pending and (settles or self._pending.to != draft.text):
             await self._confirm(options)
         documents = [self._defaults] if self._defaults else self._base.documents[: None if settles else 1]
         if not (save := self._pending):
             defaults = draft.defaults(documents[0] if documents else b"null", self._draft, self._layout)
-            save = Save(Base(self._base.context, documents), draft.text, bool(self._defaults), defaults)
+            # Without `from`, the save could not merge with that of another creator.
+            save = Save(Base(self._base.context, documents or [_EMPTY]), draft.text, not self.exists, defaults)
+        if is_conditional:
+            save = replace(save, is_conditional=True)
         earlier, self._draft = self._draft, draft
         try:
             return await self._send(save, options, omit_value=omit_value)
@@ -239,17 +247,18 @@ class Document(Generic[T]):
                 context=save.start.context,
                 request_id=save.start.request_id,
                 omit_value=omit_value,
+                condition="if-context" if save.is_conditional else None,
                 **options,
             )
         except RefusedError as error:
-            # Until a reload, a new save could make the same changes a second time.
-            if error.reason != "REQUEST_ID_FORGOTTEN":
-                self._pending = None
+            # While an earlier attempt may be stored, a new save could make the same changes a second time.
+            self._pending = None if error.reason in FINAL_REFUSALS else earlier
             # A node of 0.5.0 does not know `defaults`, and takes those in `from` for a document that has been deleted.
             if save.defaults and error.reason == "OPERATION_REFUSED":
                 return await self._send(replace(save, defaults=None), options, omit_value=omit_value)
             if save.is_from_defaults and error.reason == "DOCUMENT_GONE":
-                return await self._send(Save(Base(save.start.context, []), save.to), options, omit_value=omit_value)
+                creation = Save(Base(save.start.context, []), save.to, is_conditional=save.is_conditional)
+                return await self._send(creation, options, omit_value=omit_value)
             raise
         except UnavailableError:
             self._pending = earlier
@@ -315,6 +324,15 @@ class Document(Generic[T]):
 
     def _decode_siblings(self, documents: Sequence[bytes]) -> tuple[T, ...]:
         return tuple(map(self._codec.decode, documents)) if len(documents) > 1 else ()
+
+
+def _take_condition(options: SaveOptions) -> bool:
+    """Checks the options, and removes the condition: it is for one save, and they are for all requests of the call."""
+    condition = options.pop("condition", None)
+    if condition not in (None, "if-context"):
+        raise ValueError(f'the condition of a save must be "if-context", not {condition!r}')
+    request_fields(options, WriteOptions)
+    return condition is not None
 
 
 def _latest_first(read: Read) -> list[bytes]:

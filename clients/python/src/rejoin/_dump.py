@@ -37,6 +37,7 @@ class Dump:
             "to": self.pending.to.decode(),
             "is_from_defaults": self.pending.is_from_defaults,
             "defaults": self.pending.defaults and self.pending.defaults.decode(),
+            "is_conditional": self.pending.is_conditional,
         }
         fields = {
             "bucket": self.bucket,
@@ -69,7 +70,8 @@ class Dump:
             start = _read_base(pending["start"])
             start = Base(start.context, start.documents, bytes.fromhex(pending["request_id"]))
             paths = pending["defaults"] and pending["defaults"].encode()
-            pending = Save(start, pending["to"].encode(), pending["is_from_defaults"], paths)
+            is_conditional = pending.get("is_conditional", False)
+            pending = Save(start, pending["to"].encode(), pending["is_from_defaults"], paths, is_conditional)
         defaults, draft = (fields[name] and fields[name].encode() for name in ("defaults", "draft"))
         key = bytes.fromhex(fields["key"])
         base = _read_base(fields["base"])

@@ -25,6 +25,11 @@ class WriteOptions(TypedDict, total=False):
     timeout: float | None
 
 
+class SaveOptions(WriteOptions, total=False):
+    condition: Literal["if-context"] | None
+    """Fail with `CONDITION_FAILED` if another writer has changed the key since the document was read or saved."""
+
+
 class DeleteOptions(WriteOptions, total=False):
     context: bytes | None
     condition: Literal["if-context", "if-present"] | None

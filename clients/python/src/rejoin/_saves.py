@@ -6,10 +6,24 @@ Invariant: a context is sent only with the documents that came with it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from rejoin._automatic_ids import AUTOMATIC_IDS
 from rejoin.v1 import kv_pb2
+
+# A node gives these only if it has no receipt for the save. Other refusals say nothing about an earlier attempt.
+FINAL_REFUSALS = (
+    "BAD_CONTEXT",
+    "BASE_REQUIRED",
+    "CONDITION_FAILED",
+    "DOCUMENT_GONE",
+    "KEY_FULL",
+    "OPERATION_REFUSED",
+    "REFUSED_BY_VALIDATOR",
+    "TYPE_FAILED",
+    "VALIDATOR_FAILED",
+    "WRITE_CONFLICT",
+)
 
 
 @dataclass(frozen=True)
@@ -36,7 +50,8 @@ class Base:
             return None
         shared = kv_pb2.ApplyRequest.DESCRIPTOR.fields_by_name
         save = kv_pb2.ApplyRequest(**{known.name: value for known, value in put.ListFields() if known.name in shared})
-        save.operation = self.operation(put.value)
+        # Without `from`, the save could not merge with that of another creator.
+        save.operation = replace(self, documents=self.documents or [b"{}"]).operation(put.value)
         save.request_id = put.request_id or self.request_id
         # The caller goes on from its own value, so it needs the context of that.
         save.omit_value = True
@@ -50,9 +65,11 @@ class Save:
     start: Base
     to: bytes
     is_from_defaults: bool = False
-    """Whether the key was missing, and `start` has the defaults of the application's type."""
+    """Whether the key was missing, and `start` has the defaults of the application's type, or `{}`."""
     defaults: bytes | None = None
     """The parts of `to` that the type has filled in, as JSON."""
+    is_conditional: bool = False
+    """Whether it is stored only if the key is unchanged. Every repeat keeps that condition."""
 
     @property
     def operation(self) -> bytes:

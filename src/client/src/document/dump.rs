@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::patch::Patch;
 use crate::save::SaveBase;
 use rejoin_edits::Layout;
+use rejoin_wire::proto::v1::Condition;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,9 @@ struct DumpedSave {
     from: DumpedBase,
     to: String,
     defaults: Option<String>,
+    /// The number of a `Condition`.
+    #[serde(default)]
+    condition: i32,
     edited: String,
 }
 
@@ -54,6 +58,7 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
                 from: DumpedBase::from(&save.from),
                 to: String::from_utf8_lossy(&save.to).into_owned(),
                 defaults: save.defaults.clone(),
+                condition: save.condition.into(),
                 edited: save.edited.clone(),
             }),
         })
@@ -102,6 +107,8 @@ impl Bucket {
                 from: save.from.into(),
                 to: save.to.into(),
                 defaults: save.defaults,
+                condition: Condition::try_from(save.condition)
+                    .map_err(|_| bad_dump("this client does not know the condition of its save"))?,
                 edited: if save.edited == dump.edited {
                     edited
                 } else {

@@ -8,9 +8,10 @@ use crate::apply::AppliedView;
 use crate::bucket::Bucket;
 use crate::codec::{changed, decode, defaults, encode};
 use crate::error::Error;
-use crate::save::SaveBase;
+use crate::save::{FINAL_REFUSALS, SaveBase};
 use crate::value::OpaqueContext;
 use bytes::Bytes;
+use rejoin_wire::proto::v1::Condition;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -38,6 +39,8 @@ struct PreparedSave {
     defaults: Option<String>,
     /// The encoding of the value that it was made from.
     edited: String,
+    /// Every repeat keeps it.
+    condition: Condition,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,19 +125,35 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
     /// After an unknown outcome, call it again: it repeats the request under the same id. `DOCUMENT_GONE` means that the
     /// document was deleted or has expired; [`reload`](Self::reload) to start again.
     pub async fn save(&mut self) -> Result<(), Error> {
-        self.store(SaveMode::Merge).await
+        self.save_if(Condition::Unspecified).await
+    }
+
+    /// Like [`save`](Self::save), with a condition. With `IfContext` it fails with `CONDITION_FAILED` if another writer has changed
+    /// the key since this document was read or saved. A repeat after an unknown outcome keeps the condition.
+    pub async fn save_if(&mut self, condition: Condition) -> Result<(), Error> {
+        self.store(SaveMode::Merge, condition).await
     }
 
     /// Stores what differs between `copy` and `value`, which then is `copy`. What others have saved is neither merged in nor undone,
     /// so you can go on with your own state, and save that again. [`reload`](Self::reload) shows their edits.
     pub async fn save_copy(&mut self, copy: T) -> Result<(), Error> {
+        self.save_copy_if(copy, Condition::Unspecified).await
+    }
+
+    /// Like [`save_copy`](Self::save_copy), with a condition as in [`save_if`](Self::save_if).
+    pub async fn save_copy_if(&mut self, copy: T, condition: Condition) -> Result<(), Error> {
         self.value = copy;
-        self.store(SaveMode::Copy).await
+        self.store(SaveMode::Copy, condition).await
     }
 
     /// Like [`save`](Self::save), and `value` also decides every field in which the siblings differ.
     pub async fn settle(&mut self) -> Result<(), Error> {
-        self.store(SaveMode::Settle).await
+        self.settle_if(Condition::Unspecified).await
+    }
+
+    /// Like [`settle`](Self::settle), with a condition as in [`save_if`](Self::save_if).
+    pub async fn settle_if(&mut self, condition: Condition) -> Result<(), Error> {
+        self.store(SaveMode::Settle, condition).await
     }
 
     /// Gets the document again, and discards unsaved changes.
@@ -159,7 +178,7 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         self.show(SaveBase::new(deleted.written.context.0, Vec::new()))
     }
 
-    async fn store(&mut self, mode: SaveMode) -> Result<(), Error> {
+    async fn store(&mut self, mode: SaveMode, condition: Condition) -> Result<(), Error> {
         let edited = encode(&self.value)?;
         self.warnings.clear();
         let mut save = match self.pending.clone() {
@@ -169,6 +188,9 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
                 self.prepare(edited, mode).await?
             }
         };
+        if condition != Condition::Unspecified {
+            save.condition = condition;
+        }
         let applied = self.send(&mut save, mode == SaveMode::Copy).await?;
         if mode == SaveMode::Copy {
             self.go_on_from(save, applied.context);
@@ -195,15 +217,17 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
             };
             (from, to)
         } else {
-            let defaults = (self.seen != "{}").then(|| self.seen.clone().into());
-            (Vec::from_iter(defaults), edited.clone())
+            // Even `{}` is sent: without `from`, the save could not merge with that of another creator.
+            (vec![Bytes::from(self.seen.clone())], edited.clone())
         };
-        let start = from.first().map(|json| String::from_utf8_lossy(json));
+        let has_start = self.exists() || self.seen != "{}";
+        let start = has_start.then(|| String::from_utf8_lossy(&from[0]));
         Ok(PreparedSave {
             defaults: defaults::<T>(start.as_deref(), &to, &layout),
             from: SaveBase::new(self.base.context.clone(), from),
             to: to.into(),
             edited,
+            condition: Condition::Unspecified,
         })
     }
 
@@ -268,6 +292,7 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
             .bucket
             .apply(&self.key, operation)
             .context(OpaqueContext(save.from.context.clone()))
+            .condition(save.condition)
             .request_id(save.from.request_id.clone());
         if omits_view {
             apply = apply.omit_value();
@@ -277,9 +302,10 @@ impl<T: Serialize + DeserializeOwned + Default> OpenDocument<T> {
         match &outcome {
             Ok(applied) => self.warnings.extend_from_slice(&applied.warnings),
             Err(Error::UnknownOutcome { .. }) => {}
-            // Until a reload, a new save could make the same changes a second time.
-            Err(Error::Refused { reason, .. }) if reason == "REQUEST_ID_FORGOTTEN" => {}
-            Err(Error::Refused { .. }) => self.pending = None,
+            Err(Error::Refused { reason, .. }) if FINAL_REFUSALS.contains(&reason.as_str()) => {
+                self.pending = None;
+            }
+            // While an earlier attempt may be stored, a new save could make the same changes a second time.
             Err(_) => self.pending = earlier,
         }
         outcome

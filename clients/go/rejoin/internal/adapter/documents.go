@@ -36,9 +36,9 @@ func edit(r request) reply {
 	var err error
 	switch r.Method {
 	case "save":
-		err = d.Save(ctx)
+		err = d.Save(ctx, writeOptions(r)...)
 	case "settle":
-		err = d.Settle(ctx)
+		err = d.Settle(ctx, writeOptions(r)...)
 	case "reload":
 		err = d.Reload(ctx)
 	case "delete":

@@ -14,11 +14,19 @@ import (
 type model struct {
 	Title   string      `json:"title"`
 	Size    int         `json:"size"`
+	Balance int         `json:"balance"`
 	Address address     `json:"address"`
 	Billing *address    `json:"billing,omitempty"`
 	Slots   []time.Time `json:"slots"`
 	Items   []item      `json:"items"`
 	Log     []logEntry  `json:"log"`
+}
+
+// UnmarshalJSON gives the balance its default.
+func (m *model) UnmarshalJSON(document []byte) error {
+	type fields model
+	*m = model{Balance: 100}
+	return json.Unmarshal(document, (*fields)(m))
 }
 
 type address struct {
@@ -71,9 +79,9 @@ func (d *openModel) edit(r request) reply {
 		dump, err := d.Dump()
 		return outcome(reply{"dump": string(dump)}, err)
 	case "save_copy":
-		err = d.SaveCopy(ctx, target)
+		err = d.SaveCopy(ctx, target, writeOptions(r)...)
 	default:
-		err = d.Save(ctx)
+		err = d.Save(ctx, writeOptions(r)...)
 	}
 	return outcome(ofDocument(d.Document), err)
 }
@@ -95,6 +103,8 @@ func (m *model) take(step []json.RawMessage) error {
 		m.Title = text
 	case "set_size":
 		m.Size = index
+	case "add_balance":
+		m.Balance += index
 	case "set_city":
 		m.Address.City = text
 	case "set_zip":
