@@ -33,7 +33,7 @@ test("misused module is refused with the remedy", () => {
     [ruled("record({ best: max, by: max, note: edited })", type), /data type gets no ancestor/],
     [ruled("max", "export const examples = [1], cases = { siblings: [1, 2], merged: 2 };"), /must be an array of cases/],
     [ruled("max", "export const examples = [1];\nfunction upgrade(n) { return n; }"), /`upgrade` has no effect/],
-    ['import { sum } from "rejoin";', /has no `sum`; it exports \{ byId/],
+    ['import { total } from "rejoin";', /has no `total`; it exports \{ byId/],
     ['import { native } from "runtime/native.js";', /only the built-in module/],
     [ruled("max", "export const cases = [{ siblings: [1, 2], result: 2 }];"), /unknown field `result`/],
     [ruled("max", "export const cases = [{ siblings: [1, 2] }];"), /needs either `merged` or `keepSiblings`/],
