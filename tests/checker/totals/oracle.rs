@@ -58,6 +58,8 @@ pub enum Miscount {
 #[derive(Debug, Default)]
 pub struct Ledger {
     pub saves: Vec<(Deed, Lives, SaveFate)>,
+    /// So many were made before the rule was bound. Their moves remove a task, and add it anew.
+    pub unruled: usize,
 }
 
 #[derive(Default)]
@@ -144,6 +146,13 @@ impl Ledger {
         for number in journal(plan) {
             let (deed, lives, _) = &self.saves[number];
             meant.apply(number, deed, lives);
+            if let Deed::Move { id, .. } = deed
+                && number < self.unruled
+            {
+                for id in meant.within(id) {
+                    meant.tasks.entry(id).or_default().lives = [number].into();
+                }
+            }
         }
         meant
     }
@@ -154,6 +163,17 @@ impl Meant {
         let known = self.tasks.get(id).zip(lives.get(id));
         ["inside", "outside"].contains(&id)
             || known.is_some_and(|(task, life)| task.lives.contains(life))
+    }
+
+    /// A task, and all inside it. A wrong merge may have put it inside itself.
+    fn within(&self, id: &str) -> Vec<String> {
+        let mut found = vec![id.to_owned()];
+        while let Some((id, _)) = (self.tasks.iter())
+            .find(|(id, task)| found.contains(&task.parent) && !found.contains(id))
+        {
+            found.push(id.clone());
+        }
+        found
     }
 
     fn apply(&mut self, number: usize, deed: &Deed, lives: &Lives) {
@@ -176,13 +196,9 @@ impl Meant {
             }
             Deed::Add { .. } | Deed::Work { .. } | Deed::Move { .. } => {}
             Deed::Remove(ids) => {
-                let mut gone =
-                    Vec::from_iter(ids.iter().filter(|id| self.is_live(id, lives)).cloned());
-                while let Some(id) = gone.pop() {
-                    self.tasks.remove(&id);
-                    let inside = self.tasks.iter().filter(|(_, task)| task.parent == id);
-                    gone.extend(inside.map(|(id, _)| id.clone()));
-                }
+                let live = ids.iter().filter(|id| self.is_live(id, lives));
+                let gone = BTreeSet::from_iter(live.flat_map(|id| self.within(id)));
+                self.tasks.retain(|id, _| !gone.contains(id));
             }
             Deed::Pay(quarters) => self.quarters += quarters,
             Deed::Paint(colour, litres) => *self.paint.entry(colour).or_default() += litres,

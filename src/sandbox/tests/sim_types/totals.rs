@@ -17,7 +17,8 @@ use rejoin_core::coordinator::request::{PutRequest, WriteKind};
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::ClientId;
 use rejoin_edits::Layout;
-use rejoin_sim::service::{NODES, Outcome, TIMEOUT_MS, is_unknown};
+use rejoin_sim::clocks::WALL_MS;
+use rejoin_sim::service::{NODES, Outcome, SKEW_MS, TIMEOUT_MS, is_unknown};
 use serde_json::Value;
 use std::sync::LazyLock;
 
@@ -51,6 +52,7 @@ struct OpenSave {
     next: Renovator,
     /// An earlier attempt may have been stored.
     is_repeat: bool,
+    sent_ms: u64,
 }
 
 struct Session {
@@ -144,6 +146,7 @@ fn play(setting: &Setting, moves: &[Move]) -> Result<usize, (Miscount, String)> 
     let first = session.run.request(first);
     session.run.write(first).expect("the cluster is healthy");
     let (saves, cut) = setting.prelude.unwrap_or_default();
+    session.ledger.unruled = setting.prelude.map_or(0, |_| saves + 1);
     for number in 0..=saves {
         session.run.take(&Step::Wait(30));
         session.read(number % FRESHNESS.len());
@@ -190,6 +193,8 @@ impl Session {
     fn prepare(&mut self, who: usize, rng: &mut ChaCha8Rng, may_read: bool) {
         if let Some(open) = &mut self.open[who] {
             open.is_repeat = true;
+            open.request.terms.repeats_since_ms =
+                open.request.terms.is_id_automatic.then_some(open.sent_ms);
             if self.forgets_ids {
                 open.request.terms.request_id.clear();
             }
@@ -210,6 +215,7 @@ impl Session {
         request.terms.kind = WriteKind::Operation;
         request.terms.base = writer.plan.to_string().into();
         request.terms.omits_view = rng.random_ratio(2, 3);
+        request.terms.is_id_automatic = may_read && rng.random();
         request.terms.request_id = if may_read {
             format!("save-{number}").into()
         } else {
@@ -220,6 +226,7 @@ impl Session {
             request,
             next,
             is_repeat: false,
+            sent_ms: (WALL_MS - SKEW_MS) as u64 + self.run.service.cluster.now_ms,
         });
     }
 
@@ -268,7 +275,8 @@ impl Session {
                     }
                     let writer = match &reply.view {
                         Some(view) => Renovator::new(parse(view), &self.ledger),
-                        None => open.next,
+                        None if is_bound => open.next,
+                        None => Renovator::new(open.next.plan, &self.ledger),
                     };
                     self.writers[who] = Some((writer, reply.context));
                 }

@@ -337,7 +337,9 @@ fn layout_finding(before: &Properties, after: &Properties) -> Option<ChangeFindi
     let (old, new) = before.layout().zip(after.layout())?;
     let path = old.changed_path(new)?;
     let dropped = Vec::from_iter(old.lists().difference(&new.lists()).cloned()).join(", ");
-    Some(FindingKind::Layout.finding(if dropped.is_empty() {
+    Some(FindingKind::Layout.finding(if after.ordered_rule().is_some() {
+        format!("the new rule no longer splits `{path:.200}` as before; nothing stored is lost, but unless `upgrade` converts that field, two saves that both change it may conflict")
+    } else if dropped.is_empty() {
         format!("the new rule splits `{path:.200}` in another way; nothing stored is lost, but a writer who has missed a change of that field would have to get the document again")
     } else {
         format!("the arrays at {dropped:.400} would be single values again; nothing stored is lost, but a stale save could bring a removed member back")

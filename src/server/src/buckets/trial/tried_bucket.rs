@@ -10,7 +10,7 @@ use crate::plugins::host::PluginHost;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, Properties, ValidatorLevel, ValidatorMode};
+use rejoin_core::bucket::{Binding, DocumentHooks, Properties, ValidatorLevel, ValidatorMode};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::document::context_of;
 use rejoin_core::causality::object::Object;
@@ -194,6 +194,11 @@ impl<'a> TriedBucket<'a> {
             host: self.host,
             properties: Properties {
                 validator: None,
+                // It may rightly refuse a stored document as a new one.
+                hooks: DocumentHooks {
+                    finishes: false,
+                    ..self.properties.hooks
+                },
                 validator_level: ValidatorLevel::default(),
                 ..self.properties.clone()
             },

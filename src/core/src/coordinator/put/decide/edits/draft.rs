@@ -229,7 +229,17 @@ impl<'a> Drafting<'a> {
         'a: 'd,
     {
         let [stored, start, to] = self.current_texts();
+        let unsettled = || {
+            Rejection::Conflict.error(
+                "nothing was stored: the key has, or had, siblings that no rule merges; get it, and save with all that you get in `from`",
+            )
+        };
+        let is_current = save.seen.includes(document.clock());
         let Some(to) = to else {
+            // It would take a sibling along that is not the writer's document.
+            if self.previous.len() > 1 && !is_current && !document.is_known_to(save.seen) {
+                return Err(unsettled());
+            }
             return Ok((document.delete_in_order(save), None));
         };
         let to = parse("the document", to)?;
@@ -245,17 +255,10 @@ impl<'a> Drafting<'a> {
                 ));
             }
             ([_], [] | [_]) => start.map(|it| parse("`from`", it)).transpose()?,
-            (siblings, _)
-                if save.seen.includes(document.clock())
-                    && parse_all(siblings)?.iter().all(is_known) =>
-            {
+            (siblings, _) if is_current && parse_all(siblings)?.iter().all(is_known) => {
                 stored.clone()
             }
-            _ => {
-                return Err(Rejection::Conflict.error(
-                    "nothing was stored: the key has, or had, siblings that no rule merges; get it, and save with all that you get in `from`",
-                ));
-            }
+            _ => return Err(unsettled()),
         };
         let named = self.named_defaults()?;
         let edit = OrderedEdit {

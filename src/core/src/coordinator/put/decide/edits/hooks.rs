@@ -131,7 +131,6 @@ async fn finish(
     let text = merged_text(drafting, draft)?;
     let [stored, from, to] =
         (drafting.current_texts()).map(|text| text.cloned().unwrap_or(Bytes::from_static(b"{}")));
-    let is_stale = stored != from;
     let ask = Ask::Finish(Box::new(UnfinishedSave {
         merged: text.clone(),
         stored,
@@ -150,8 +149,7 @@ async fn finish(
         return Ok(());
     }
     draft.saved.on_finished(&merged, &finished, drafting.layout);
-    // A rollback cannot undo what it has done to another writer's changes.
-    draft.is_lossy |= is_stale && !drafting.previous.is_empty();
+    draft.is_lossy |= !draft.saved.steps.0.is_empty();
     drafting.amend(draft, &finished, "`finish`")
 }
 
