@@ -64,3 +64,16 @@ test("a push refuses a `finish` that could not work", () => {
     assert.throws(() => pushed(source), reason);
   }
 });
+
+test("a push warns of slips that would go unnoticed", () => {
+  const cards = 'movable(byId("id", latest))';
+  for (const [source, warning] of [
+    [`export const merge = record({ todo: ${cards}, done: ${cards} }, latest);`, /cannot move between \.todo and \.done/],
+    [`${RULE} export const finish = (doc) => doc;`, /`finish` is untested/],
+    [`${RULE} export const finalize = (doc) => doc;`, /nothing calls the export `finalize`/],
+  ]) {
+    assert.match(pushed(source).extras("warning").join(), warning);
+  }
+  assert.deepEqual(pushed(`const cards = ${cards}; export const merge = record({ todo: cards, done: cards }, latest);`).extras("warning"), []);
+  assert.throws(() => pushed(`${RULE} export const finish = (doc, stored, from) => doc;`), /gets two arguments/);
+});

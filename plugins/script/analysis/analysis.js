@@ -174,6 +174,7 @@ class Analysis {
       if (paths) this.warnings.push(`the first writer chooses the kind of ${paths}, such as number or string, and other kinds are then refused; add \`examples\` that show it`);
     }
     if (module.finish) checkFinished(script, upgraded(script, examples));
+    if (module.finish && !examples.length) this.warnings.push("`finish` is untested; add a typical document to `examples`, or a case with `saves`");
     if (module.merge) this.warnings.push(...pitfalls(script, site, this.tokens, this.isThreeWay));
     this.describe();
     if (this.tokens.some(({ text }) => text === "params")) plan.paramTrials = this.paramTrials();

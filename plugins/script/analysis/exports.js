@@ -45,6 +45,7 @@ export function checkedFunctions({ module, file }, tokens) {
 /** @type {(module: Record<string, any>, place: string) => void} */
 function checkFinish({ finish, merge, apply }, place) {
   if (typeof finish !== "function" || Symbol.toStringTag in finish) throw `\`finish\` must be a plain function, without \`async\` or \`*\` ${place}`;
+  if (finish.length > 2) throw `\`finish\` gets two arguments; write \`finish(document, { stored, from, to })\` ${place}`;
   if (apply) throw `a data type cannot export \`finish\`, which is for documents in a bucket with \`--edits\`; rename it ${place}`;
   if (!merge) throw `\`finish\` needs a rule beside it, such as \`export const merge = record({}, latest)\` ${place}`;
 }

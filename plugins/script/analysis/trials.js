@@ -4,7 +4,7 @@ import { canonical } from "../rules/canonical.js";
 import { Unmergeable } from "../rules/rules.js";
 import { native } from "../runtime/native.js";
 import { nearestNumber } from "../runtime/numbers.js";
-import { explain, UnfitValue } from "../runtime/script.js";
+import { explain, isMistake } from "../runtime/script.js";
 
 /** @typedef {import("../runtime/script.js").Script} Script */
 
@@ -33,9 +33,8 @@ export function trying(script, occasion, work) {
   try {
     return native.bounded(work);
   } catch (error) {
-    const isMistake = error === null || error instanceof UnfitValue || (error instanceof Error && /^(Type|Reference|Range|Syntax|Internal)Error$/.test(error.name));
     // A data type has to merge all that its operations make.
-    if (!isMistake && !(error instanceof Unmergeable && script.module.apply)) return undefined;
+    if (!isMistake(error) && !(error instanceof Unmergeable && script.module.apply)) return undefined;
     throw `${explainLimits(error, script.file)}, ${occasion.length > SHOWN_MAX ? `${occasion.slice(0, SHOWN_MAX)}…` : occasion}`;
   }
 }

@@ -8,7 +8,7 @@ import { fitSummary } from "./fit.js";
 import { LOG_WARN, native } from "./native.js";
 import { nearestNumber } from "./numbers.js";
 import { paramWarnings } from "./params.js";
-import { Script, UnfitValue } from "./script.js";
+import { isMistake, Script, UnfitValue } from "./script.js";
 import { VariantMerge } from "./variants.js";
 
 /** @typedef {[number, string, string]} Answer */
@@ -87,8 +87,9 @@ export function resolve(key, siblings, extras, params) {
     const merged = withParams(key, params, (given) => (rule ? new VariantMerge(script, given).run(rule, siblings) : script.merge(siblings, given, extras.ancestor)));
     return [OK, merged, ""];
   } catch (error) {
+    if (extras.finish && isMistake(error)) return [KEEP_SIBLINGS, `fault: ${script.explain(error)}`, ""];
     // A misspelt name is no decision to keep the siblings, and the law check has to see it.
-    if (error instanceof ReferenceError && !extras.upgrade && !extras.finish) throw script.explain(error);
+    if (error instanceof ReferenceError && !extras.upgrade) throw script.explain(error);
     return [KEEP_SIBLINGS, script.explain(error), ""];
   }
 }

@@ -297,6 +297,14 @@ export class Script {
   }
 }
 
+/**
+ * Whether the script has not thrown this on purpose.
+ * @type {(error: unknown) => boolean}
+ */
+export function isMistake(error) {
+  return error === null || error instanceof UnfitValue || (error instanceof Error && /^(Type|Reference|Range|Syntax|Internal)Error$/.test(error.name));
+}
+
 /** @type {(name: string) => string} */
 export function asyncHelper(name) {
   return `\`${name}\` cannot wait for an \`async\` helper: its result always counts as true, and an \`await\` fails the call; remove \`async\``;

@@ -77,7 +77,7 @@ pub async fn put_or_save(
     writer: &TokenWriter<'_>,
 ) -> anyhow::Result<proto::PutResponse> {
     // Without a description a put is safe: it is refused if it needed to be a save.
-    if let Some(base) = base.filter(|base| !base.documents.is_empty())
+    if let Some(base) = base.filter(|base| !base.documents.is_empty() || writer.has_ordered_rule())
         && let Some(mut save) = base.save_for(&put)
         && writer.properties().is_some_and(proto::Properties::edits)
     {

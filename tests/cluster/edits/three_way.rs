@@ -110,6 +110,32 @@ async fn equal_saves_both_count_and_the_total_agrees() {
     );
     assert_eq!(key.get().await.context, before.context);
 
+    assert_fails(&harness, "put b odd {}", "OPERATION_REFUSED").await;
+
+    let nothing = harness
+        .command(0, "get b new")
+        .output()
+        .await
+        .unwrap()
+        .stdout;
+    let nothing = file(
+        &harness,
+        "nothing.json",
+        std::str::from_utf8(&nothing).unwrap(),
+    );
+    for _ in 0..2 {
+        harness
+            .edit(&format!("put b new {heavier} --from {nothing}"))
+            .await;
+    }
+    assert_eq!(
+        List::at(harness.cluster.url(0), "b", "new")
+            .get()
+            .await
+            .value["kg"],
+        4
+    );
+
     let exact =
         r#"{"parcels":[],"id":9007199254740993,"rate":0.10000000000000000001,"price":2.50}"#;
     harness.edit(&format!("put b exact {exact}")).await;
@@ -189,9 +215,7 @@ async fn small_side_cannot_count_and_its_earlier_save_stays_a_sibling() {
     harness.cluster.isolate(2);
     nodes[2].reaches(0).await;
     there.save(&start, json!({"n": 1, "tags": ["far"]})).await;
-    harness
-        .edit("plugin activate b counting --without n3")
-        .await;
+    printed(&harness, "plugin activate b counting --without n3").await;
     here.save(&start, json!({"n": 2, "tags": []})).await;
     harness.cluster.rejoin(2);
     harness.all_agree().await;

@@ -190,6 +190,13 @@ fn merge_documents<'l, 'a>(
         if has_moved && !is_live && sides[1] == sides[2] {
             merge.void(sides[2]);
         }
+        if let [Some(stored), Some(from), None] = [stored, from, to]
+            && is_live
+            && stored.place != from.place
+            && stored.value == from.value
+        {
+            merge.take_along(node, sides[0]);
+        }
         merge.note_twin(sides);
         let value = merge.merge(node, sides, item.layout, false)?;
         let placed = if has_moved && is_live { to } else { stored };

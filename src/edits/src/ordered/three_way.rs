@@ -224,7 +224,9 @@ impl<'a> ThreeWay<'_, 'a> {
             return Ok(to.cloned());
         }
         if stored == to && *layout != Layout::Sum {
-            if from.and(to).and_then(Json::number).is_some() && *layout != Layout::First {
+            if from.and(to).and_then(Json::number).is_some()
+                && !matches!(layout, Layout::First | Layout::Whole)
+            {
                 self.caution(CautionKind::SameNumber);
             }
             return Ok(stored.cloned());
@@ -283,9 +285,14 @@ impl<'a> ThreeWay<'_, 'a> {
 
     fn note_removal(&mut self, node: &FieldNode, [stored, from, to]: Sides) {
         if to.is_none() && stored.is_some() && stored != from {
-            self.caution(CautionKind::TakesAlong);
-            self.lose(stored, saved_at_ms(node), LossCause::Voided);
+            self.take_along(node, stored);
         }
+    }
+
+    /// Notes that the writer removes a value which another save has changed or moved.
+    pub fn take_along(&mut self, node: &FieldNode, stored: Option<&Json>) {
+        self.caution(CautionKind::TakesAlong);
+        self.lose(stored, saved_at_ms(node), LossCause::Voided);
     }
 
     /// Notes that the writer's change here has no effect.

@@ -97,7 +97,7 @@ fn texts_merge_by_words() {
         (["a b c", "a x c", "a x c"], "a x c"),
         (["a b c", "a x c d", "z a x c"], "z a x c d"),
         (["b", "x b", "y b"], "x y b"),
-        (["", "one", "two"], "one two"),
+        (["", "one", "two"], "one\ntwo"),
         (
             ["Buy milk.", "Buy milk and tea.", "Buy fresh milk."],
             "Buy fresh milk and tea.",
@@ -114,6 +114,58 @@ fn texts_merge_by_words() {
         ),
         (["at 10:30", "at 11:30", "at 10:45"], overlap),
         (["a b c", "a c", "a x c"], overlap),
+        (
+            ["TODO Bob\n", "TODO rent\nTODO Bob\n", "DONE Bob\n"],
+            "TODO rent\nDONE Bob\n",
+        ),
+        (
+            [
+                "[ ] milk\n[ ] eggs",
+                "[ ] tea\n[ ] milk\n[ ] eggs",
+                "[x] milk\n[ ] eggs",
+            ],
+            "[ ] tea\n[x] milk\n[ ] eggs",
+        ),
+        (
+            [
+                "[ ] milk\n[ ] eggs",
+                "[ ] tea\n[x] milk\n[ ] eggs",
+                "[ ] oat milk\n[ ] eggs",
+            ],
+            "[ ] tea\n[x] oat milk\n[ ] eggs",
+        ),
+        (
+            [
+                "[ ] milk\n[ ] eggs\n[ ] jam",
+                "[ ] milk\n[ ] jam",
+                "[ ] milk\n[x] eggs\n[ ] jam",
+            ],
+            overlap,
+        ),
+        (
+            [
+                "[ ] milk\n[ ] eggs",
+                "[ ] tea\n[ ] eggs",
+                "[x] milk\n[ ] eggs",
+            ],
+            overlap,
+        ),
+        (
+            [
+                "A: no\nB: no\nC: no",
+                "B: no\nC: no\nA: no",
+                "A: yes\nB: no\nC: no",
+            ],
+            overlap,
+        ),
+        (["TODO Bob", "TODO rent, TODO Bob", "DONE Bob"], overlap),
+        (["a\nb\nc\nd\ne", "b\nc\nd\ne\na", "b\nc\na\nd\ne"], overlap),
+        (["a\nb\nc", "b\nc\na", "b\nc"], overlap),
+        (["Ring twice", "", "Ring twice please"], overlap),
+        (
+            ["Pay 5 now", "Pay 5 euros now", "Pay 5 euros right now"],
+            "Pay 5 euros right now",
+        ),
     ] {
         let quoted = texts.map(|it| Value::from(it).to_string());
         let result = field("t", quoted.each_ref().map(String::as_str));
@@ -164,6 +216,20 @@ fn edits_and_removals_follow_a_moved_item() {
     assert!(merged(&[start, nested, inverse]).contains("would be inside itself"));
     let twice = r#"{"todo":[{"id":2}],"done":[{"id":2}]}"#;
     assert!(merged(&[start, twice]).starts_with("the id 2 is in /done and"));
+}
+
+#[test]
+fn removal_that_follows_an_item_out_of_its_container_names_it() {
+    let (mut key, base) = created(r#"{"todo":[{"id":1,"in":[{"id":2}]}],"done":[]}"#);
+    save(
+        &mut key,
+        &mut base.clone(),
+        r#"{"todo":[{"id":1,"in":[]}],"done":[{"id":2}]}"#,
+    )
+    .unwrap();
+    let saved = save(&mut key, &mut base.clone(), r#"{"todo":[],"done":[]}"#).unwrap();
+    assert_eq!(saved.cautions[0].paths, ["/todo/1", "/done/2"]);
+    assert_eq!(saved.lost[1].value, r#"{"id":2}"#);
 }
 
 #[test]

@@ -64,8 +64,8 @@ impl BindingChecks<'_> {
 pub fn layout_of(resolver: &Admitted, merges_edits: bool) -> Result<Layout, String> {
     let is_script = resolver.description.script.is_some();
     match resolver.description.layout.clone() {
-        Some(Ok(layout)) if !merges_edits && is_script && layout.has_latest() => Err("uses the rule `latest` or `whole`, which needs a bucket that was created with `--edits`".to_owned()),
         Some(Ok(layout)) if !merges_edits && let Some(rule) = layout.ordered_rule() => Err(format!("uses the rule `{rule}`, which needs a bucket that was created with `--edits`")),
+        Some(Ok(layout)) if !merges_edits && is_script && layout.has_latest() => Err("uses the rule `latest` or `whole`, which needs a bucket that was created with `--edits`".to_owned()),
         _ if !merges_edits && resolver.is_finisher => Err("exports `finish`, which needs a bucket that was created with `--edits`".to_owned()),
         _ if !merges_edits => Ok(Layout::Auto),
         _ if resolver.is_updater || resolver.is_editor => Err("is a data type, or wraps a library, so it cannot merge edits of plain JSON; leave `edits` out".to_owned()),

@@ -630,7 +630,7 @@ fn shortage(cx: &ShardContext, canvass: &Canvass) -> PutError {
     };
     let causes = Vec::from_iter(missing.chain(silent).map(cause));
     Rejection::TooFewPrimaries.error(format!(
-        "nothing was stored: a write with a condition, a request id or a validator needs a majority of the key's primaries, but {}; retry, and start or replace a node that stays down",
+        "nothing was stored: a write with a condition or a request id, or under a validator or a rule such as `sum`, needs a majority of the key's primaries, but {}; retry, and start or replace a node that stays down",
         causes.join(", and ")
     ))
 }

@@ -17,6 +17,9 @@ use bytes::Bytes;
 use rejoin_edits::{LossCause, LostChange, conflicts};
 use rejoin_json::Json;
 
+/// Begins the reason of a `finish` that has not refused on purpose, so that saving again would not help.
+const FAULT: &str = "fault: ";
+
 /// The documents that `upgrade` changes, each with its result.
 pub async fn upgrade(
     guests: &PluginCalls,
@@ -138,6 +141,9 @@ async fn finish(
         to,
     }));
     let finished = result(guests.ask(resolver(guests)?, ask).await)?.map_err(|why| {
+        if let Some(fault) = why.strip_prefix(FAULT) {
+            return refused(format!("`finish` fails on the document: {fault}"));
+        }
         Rejection::Conflict.error(format!(
             "nothing was stored: `finish` refuses the save: {why}"
         ))
