@@ -22,6 +22,8 @@ export enum Kind {
 export class Json {
   /** For a field of an object, its name. */
   name: string = "";
+  /** For a field of an object, its name and value as they were written. */
+  source: string = "";
   /** The first item of an array, or field of an object. */
   first: Json | null = null;
   /** The item or field after this one. */
@@ -108,10 +110,12 @@ class Parser {
 
   private child(parent: Json, depth: i32): Json {
     if (parent.kind === Kind.Array) return this.value(depth + 1);
+    const start = this.at;
     const name = this.value(depth + 1);
     this.expect(name.kind === Kind.String && this.take(":"));
     const field = this.value(depth + 1);
     field.name = name.text;
+    field.source = this.text.substring(start, this.at);
     return field;
   }
 

@@ -6,6 +6,7 @@ const NAMES = {
   rejoin_describe: "cm32p2|rejoin:plugin/about@1|describe",
   rejoin_check_params: "cm32p2|rejoin:plugin/about@1|check-params",
   rejoin_resolve: "cm32p2|rejoin:plugin/resolver@1|resolve",
+  rejoin_finish: "cm32p2|rejoin:finisher/finisher@1|finish",
   rejoin_validate: "cm32p2|rejoin:plugin/validator@1|validate",
 };
 

@@ -179,6 +179,34 @@ export class Resolution {
   }
 }
 
+/** `merged` is the three-way merge of `stored`, the writer's `base` and its `to`. All four are JSON objects. */
+export class Save {
+  constructor(
+    public key: Bytes,
+    public merged: Bytes,
+    public stored: Bytes,
+    public base: Bytes,
+    public to: Bytes,
+    public params: Bytes,
+  ) {}
+}
+
+/** What `finish` returns. */
+export class Finished {
+  private constructor(
+    public isRefused: boolean,
+    public bytes: Bytes,
+  ) {}
+
+  static store(document: string): Finished {
+    return new Finished(false, Bytes.of(document));
+  }
+
+  static refuse(reason: string): Finished {
+    return new Finished(true, Bytes.of(reason));
+  }
+}
+
 /** The flags `laws`. */
 export const COMMUTATIVE: u8 = 1;
 export const ASSOCIATIVE: u8 = 2;

@@ -1,3 +1,3 @@
-module line-union
+module stock-count
 
 go 1.24

@@ -28,6 +28,8 @@ type Description struct {
 	Version string
 	Laws    byte
 	Samples [][]string
+	// Layout says, in JSON, how a bucket with edits merges the fields of a document.
+	Layout string
 	// ThreeWay asks for the common ancestor of a resolver's siblings.
 	ThreeWay bool
 	// Validates is a validator's level, which decides what it is shown.
@@ -131,6 +133,9 @@ func rejoinDescribe() unsafe.Pointer {
 	}
 	putList(answer[20:], samples, len(description.Samples))
 	var extras [][2]string
+	if description.Layout != "" {
+		extras = append(extras, [2]string{"fields", description.Layout})
+	}
 	if description.ThreeWay {
 		extras = append(extras, [2]string{"three-way", ""})
 	}

@@ -1,4 +1,4 @@
-// The resolver `line-union`. A set of lines stands in for your library; rejoin.js says what each function must do.
+// The resolver `stock-count`. A set of lines stands in for your library; rejoin.js says what each function must do.
 
 import { wrap } from "./rejoin.js";
 
@@ -9,7 +9,7 @@ const decode = (value) => new TextDecoder("utf-8", { fatal: true, ignoreBOM: tru
 const encode = (lines) => new TextEncoder().encode([...new Set(lines)].sort().join("\n"));
 
 export const { about, resolver, equality, editor } = wrap({
-  name: "line-union",
+  name: "stock-count",
   version: "0.1.0",
   parse: decode,
   merge: (values) => encode(values.flatMap(decode)),

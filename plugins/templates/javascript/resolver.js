@@ -1,55 +1,66 @@
-// The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
-// If the bucket retains ancestors, a line that one sibling has removed stays removed.
+// The resolver `stock-count`, for a bucket with edits. Its documents look like this:
 //
-// Invariant: the answer depends on the values alone, never on the order of the siblings. There is no
-// clock and no randomness here: `Date.now()` is 0, and `Math.random()` follows a fixed sequence.
+//     {"items": [{"id": "tea", "qty": 2}, {"id": "jam", "qty": 1}], "minimum": 5, "total": 3}
+//
+// The node merges concurrent saves by the layout, asks `resolve` about `minimum`, and lets `finish` compute the total.
+//
+// Invariant: `finish` leaves a finished document unchanged, and the order of the siblings never matters to `resolve`.
 
-const NEWLINE = 10;
-
-// A line as a string with one character per byte, so that comparing strings compares bytes. Values
-// need not be UTF-8.
-function lines(value) {
-  const found = [];
-  let line = "";
-  for (const byte of value) {
-    if (byte === NEWLINE) {
-      found.push(line);
-      line = "";
-    } else {
-      line += String.fromCharCode(byte);
-    }
-  }
-  found.push(line);
-  return found.filter((each) => each !== "");
-}
-
-// The bytes of such a string. For text, such as JSON, use `bytes` and `text`.
-const rawBytes = (line) => Uint8Array.from(line, (character) => character.charCodeAt(0));
+// Items are matched by `id`, and changes of a `qty` add up. Under `latest` and `whole`, the later save wins.
+const LAYOUT = {
+  fields: {
+    items: { by: "id", items: { fields: { qty: "sum" }, others: "latest" } },
+    minimum: "single",
+    total: "whole",
+  },
+  others: "latest",
+};
 
 // Text as UTF-8, and back. `text` throws if the value is not UTF-8.
 const bytes = (string) => new TextEncoder().encode(string);
 const text = (value) => new TextDecoder("utf-8", { fatal: true }).decode(value);
 
-export const resolver = {
-  resolve(key, siblings, extras, params) {
-    const all = new Set(siblings.flatMap((sibling) => lines(sibling.value)));
-    const ancestor = extras.find((extra) => extra.name === "ancestor");
-    if (ancestor) {
-      const kept = siblings.map((sibling) => new Set(lines(sibling.value)));
-      for (const line of lines(ancestor.value)) {
-        if (!kept.every((own) => own.has(line))) all.delete(line);
-      }
+const isQuantity = (number) => Number.isInteger(number) && number >= 0 && number <= 9999;
+
+export const finisher = {
+  // Returns the document to store, or throws a string with the reason for refusing the save.
+  finish(key, merged, stored, base, to, params) {
+    const stock = JSON.parse(text(merged));
+    let total = 0;
+    for (const { qty } of stock.items ?? []) {
+      if (!isQuantity(qty)) throw "each item needs a qty, a whole number from 0 to 9999";
+      total += qty;
     }
-    // Without a comparison function `sort` goes by code units, which are our bytes.
-    return { tag: "merged", val: rawBytes([...all].sort().join("\n")) };
+    return bytes(JSON.stringify({ ...stock, total }));
   },
 };
 
+export const resolver = {
+  // If two writers change `minimum`, the higher one wins. The node asks only about conflicts that the layout
+  // leaves open, and takes only those fields from the answer.
+  resolve(key, siblings, extras, params) {
+    const minimums = siblings.map((sibling) => minimumOf(sibling.value));
+    if (!minimums.every(isQuantity)) {
+      return { tag: "keep-siblings", val: "stock-count merges only a minimum from 0 to 9999" };
+    }
+    return { tag: "merged", val: bytes(JSON.stringify({ minimum: Math.max(...minimums) })) };
+  },
+};
+
+// The law check also tries values that are not JSON.
+function minimumOf(value) {
+  try {
+    return JSON.parse(text(value)).minimum;
+  } catch {
+    return Number.NaN;
+  }
+}
+
 const sample = (...values) => ({
-  key: bytes("list"),
+  key: bytes("shop"),
   siblings: values.map((value) => ({
     value: bytes(value),
-    contentType: "text/plain",
+    contentType: "application/json",
     metadata: [],
     writtenAtMs: 1700000000000,
     extras: [],
@@ -60,20 +71,18 @@ const sample = (...values) => ({
 export const about = {
   describe() {
     return {
-      name: "line-union",
+      name: "stock-count",
       version: "0.1.0",
       laws: { commutative: true, associative: true, idempotent: true },
-      // Calls that the server tries the laws on, in canonical order: by value.
-      samples: [sample("apple\npear", "pear\nplum"), sample("", "apple", "quince")],
-      // Asks for the ancestor. Remove it if your rule does not use one.
-      extras: [{ name: "three-way", value: bytes("") }],
+      // The law check starts from these siblings.
+      samples: [sample('{"minimum":12}', '{"minimum":5}')],
+      extras: [{ name: "fields", value: bytes(JSON.stringify(LAYOUT)) }],
     };
   },
 
-  // What is thrown is the error of `result<_, string>`.
   checkParams(params) {
     if (params.length !== 0) {
-      throw "line-union takes no params; bind the bucket with empty params";
+      throw "stock-count takes no params; bind the bucket with empty params";
     }
   },
 };

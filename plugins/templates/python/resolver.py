@@ -1,49 +1,75 @@
-"""The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
-If the bucket retains ancestors, a line that one sibling has removed stays removed.
+"""The resolver `stock-count`, for a bucket with edits. Its documents look like this:
 
-Invariant: the answer depends on the values alone, never on the order of the siblings. There is no clock
-and no randomness here, and `set` must not be iterated before it is sorted.
+    {"items": [{"id": "tea", "qty": 2}, {"id": "jam", "qty": 1}], "minimum": 5, "total": 3}
+
+The node merges concurrent saves by the layout, asks `resolve` about `minimum`, and lets `finish` compute the total.
+
+Invariant: `finish` leaves a finished document unchanged, and the order of the siblings never matters to `resolve`.
 """
+
+import json
 
 from componentize_py_types import Err
 from wit_world import exports
 from wit_world.exports.about import Description, Laws, Sample
-from wit_world.exports.resolver import Resolution, Resolution_Merged
+from wit_world.exports.resolver import Resolution, Resolution_KeepSiblings, Resolution_Merged
 from wit_world.imports.types import Extra, Sibling
+
+# Items are matched by `id`, and changes of a `qty` add up. Under `latest` and `whole`, the later save wins.
+LAYOUT = {
+    "fields": {
+        "items": {"by": "id", "items": {"fields": {"qty": "sum"}, "others": "latest"}},
+        "minimum": "single",
+        "total": "whole",
+    },
+    "others": "latest",
+}
+
+
+class Finisher(exports.Finisher):
+    def finish(self, key: bytes, merged: bytes, stored: bytes, base: bytes, to: bytes, params: bytes) -> bytes:
+        """Returns the document to store, or raises the reason for refusing the save."""
+        document = json.loads(merged)
+        quantities = [item.get("qty") for item in document.get("items") or []]
+        if not all(map(is_quantity, quantities)):
+            raise Err("each item needs a qty, a whole number from 0 to 9999")
+        return json.dumps({**document, "total": sum(quantities)}, ensure_ascii=False).encode()
 
 
 class Resolver(exports.Resolver):
-    def resolve(
-        self, key: bytes, siblings: list[Sibling], extras: list[Extra], params: bytes
-    ) -> Resolution:
-        ancestor = next((extra.value for extra in extras if extra.name == "ancestor"), b"")
-        lists = [lines(sibling.value) for sibling in siblings]
-        removed = lines(ancestor) - set.intersection(*lists)
-        return Resolution_Merged(b"\n".join(sorted(set.union(*lists) - removed)))
+    def resolve(self, key: bytes, siblings: list[Sibling], extras: list[Extra], params: bytes) -> Resolution:
+        """If two writers change `minimum`, the higher one wins. The node asks only about conflicts that the layout
+        leaves open, and takes only those fields from the answer.
+        """
+        try:
+            minimums = [json.loads(sibling.value)["minimum"] for sibling in siblings]
+        except (KeyError, TypeError, ValueError, RecursionError):
+            minimums = [None]
+        if not all(map(is_quantity, minimums)):
+            return Resolution_KeepSiblings("stock-count merges only a minimum from 0 to 9999")
+        return Resolution_Merged(json.dumps({"minimum": max(minimums)}).encode())
 
 
-def lines(value: bytes) -> set[bytes]:
-    """An empty line is no line, so an empty value is an empty list."""
-    return set(value.split(b"\n")) - {b""}
+def is_quantity(value: object) -> bool:
+    return type(value) is int and 0 <= value <= 9999
 
 
 class About(exports.About):
     def describe(self) -> Description:
         return Description(
-            name="line-union",
+            name="stock-count",
             version="0.1.0",
             laws=Laws.COMMUTATIVE | Laws.ASSOCIATIVE | Laws.IDEMPOTENT,
-            # Calls that the server tries the laws on, in canonical order: by value.
-            samples=[sample(b"apple\npear", b"pear\nplum"), sample(b"", b"apple", b"quince")],
-            # Asks for the ancestor. Remove it if your rule does not use one.
-            extras=[Extra("three-way", b"")],
+            # The law check starts from these siblings.
+            samples=[sample(b'{"minimum":12}', b'{"minimum":5}')],
+            extras=[Extra("fields", json.dumps(LAYOUT).encode())],
         )
 
     def check_params(self, params: bytes) -> None:
         if params:
-            raise Err("line-union takes no params; bind the bucket with empty params")
+            raise Err("stock-count takes no params; bind the bucket with empty params")
 
 
 def sample(*values: bytes) -> Sample:
-    siblings = [Sibling(value, "text/plain", [], 1_700_000_000_000, []) for value in values]
-    return Sample(b"list", siblings, b"")
+    siblings = [Sibling(value, "application/json", [], 1_700_000_000_000, []) for value in values]
+    return Sample(b"shop", siblings, b"")

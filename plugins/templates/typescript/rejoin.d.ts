@@ -37,6 +37,21 @@ export interface Resolver {
   resolve(key: Uint8Array, siblings: Sibling[], extras: Extra[], params: Uint8Array): Resolution;
 }
 
+export interface Finisher {
+  /**
+   * `merged` is the three-way merge of `stored`, the writer's `base` and its `to`. All four are JSON objects.
+   * Throws a string to refuse the save.
+   */
+  finish(
+    key: Uint8Array,
+    merged: Uint8Array,
+    stored: Uint8Array,
+    base: Uint8Array,
+    to: Uint8Array,
+    params: Uint8Array,
+  ): Uint8Array;
+}
+
 export interface About {
   describe(): Description;
   /** Throws a string if the params are not good. */

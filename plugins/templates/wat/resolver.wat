@@ -1,12 +1,14 @@
-;; The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
-;; If the bucket retains ancestors, a line that one sibling has removed stays removed.
+;; The resolver `stock-count`, for a bucket with edits. Its documents look like this:
 ;;
-;; By hand in the canonical ABI of wit/plugin.wit: a list or string is a pointer and a length; a sibling is
-;; 40 bytes and begins with its value. Answers are written to 16, texts and the description lie in the data
-;; segments below, arguments and results from 4096 on.
+;;     {"items": [{"id": "tea", "qty": 2}, {"id": "jam", "qty": 1}], "minimum": 5, "total": 3}
 ;;
-;; Invariant: the answer depends on the values alone, never on the order of the siblings. A call lives in an
-;; instance of its own, so memory is handed out and never taken back.
+;; The node merges concurrent saves by the layout, asks `resolve` about `minimum`, and lets `finish` compute the total.
+;;
+;; Invariant: `finish` leaves a finished document unchanged, and the order of the siblings never matters to `resolve`.
+;;
+;; By hand in the canonical ABI: a list or string is a pointer and a length, and a sibling is 40 bytes that begin
+;; with its value. Answers are written to 16, the description to 1024, and texts lie from 2048 on. Arguments and
+;; results follow at 4096; each call has an instance of its own, so that memory is never taken back.
 (module
   (memory (export "cm32p2_memory") 2)
   (global $top (mut i32) (i32.const 4096))
@@ -46,188 +48,210 @@
     (i32.store (local.get $record) (local.get $text))
     (i32.store offset=4 (local.get $record) (i32.sub (local.get $end) (local.get $text))))
 
-  (func $put_sibling (param $record i32) (param $text i32)
-    (call $put_text (local.get $record) (local.get $text))
-    (call $put_text (i32.add (local.get $record) (i32.const 8)) (i32.const 640)) ;; content type
-    (i64.store offset=24 (local.get $record) (i64.const 1700000000000)))
-
   ;; Who the plugin is: name, version, laws, samples, extras; 36 bytes at 1024.
   (func (export "cm32p2|rejoin:plugin/about@1|describe") (result i32)
-    (call $put_text (i32.const 1024) (i32.const 256))
-    (call $put_text (i32.const 1032) (i32.const 384))
+    (call $put_text (i32.const 1024) (i32.const 2048))
+    (call $put_text (i32.const 1032) (i32.const 2176))
     (i32.store8 (i32.const 1040) (i32.const 7)) ;; commutative, associative, idempotent
-    (i32.store (i32.const 1044) (i32.const 1088))
-    (i32.store (i32.const 1048) (i32.const 2))
-    ;; The extra `three-way` asks for the ancestor.
-    (call $put_text (i32.const 1064) (i32.const 752))
+    ;; One extra at 1064: `fields`, with the layout.
     (i32.store (i32.const 1052) (i32.const 1064))
     (i32.store (i32.const 1056) (i32.const 1))
-    ;; Two calls that the server tries the laws on, in canonical order: by value.
-    (call $put_text (i32.const 1088) (i32.const 656))
+    (call $put_text (i32.const 1064) (i32.const 2656))
+    (call $put_text (i32.const 1072) (i32.const 3072))
+    ;; One sample at 1088, with two siblings at 1152. The law check starts from them.
+    (i32.store (i32.const 1044) (i32.const 1088))
+    (i32.store (i32.const 1048) (i32.const 1))
+    (call $put_text (i32.const 1088) (i32.const 2672))
     (i32.store (i32.const 1096) (i32.const 1152))
     (i32.store (i32.const 1100) (i32.const 2))
-    (call $put_sibling (i32.const 1152) (i32.const 672))
-    (call $put_sibling (i32.const 1192) (i32.const 688))
-    (call $put_text (i32.const 1112) (i32.const 656))
-    (i32.store (i32.const 1120) (i32.const 1232))
-    (i32.store (i32.const 1124) (i32.const 3))
-    (call $put_sibling (i32.const 1232) (i32.const 736)) ;; the empty text
-    (call $put_sibling (i32.const 1272) (i32.const 704))
-    (call $put_sibling (i32.const 1312) (i32.const 720))
+    (call $put_text (i32.const 1152) (i32.const 2688))
+    (call $put_text (i32.const 1192) (i32.const 2720))
     (i32.const 1024))
 
   (func (export "cm32p2|rejoin:plugin/about@1|check-params") (param $params i32) (param $length i32) (result i32)
     (i32.store8 (i32.const 16) (i32.ne (local.get $length) (i32.const 0)))
-    (call $put_text (i32.const 20) (i32.const 448))
+    (call $put_text (i32.const 20) (i32.const 2240))
     (i32.const 16))
 
-  ;; Lines are kept sorted, in a table of 16 bytes an entry: pointer, length, the number of siblings that have the
-  ;; line, and the last value that had it. Siblings are numbered from 1, and the ancestor, which comes last, is -1.
-  (global $source (mut i32) (i32.const 0))
-  (global $lines (mut i32) (i32.const 0))
-  (global $count (mut i32) (i32.const 0))
-
-  (func $line (param $place i32) (result i32)
-    (i32.add (global.get $lines) (i32.shl (local.get $place) (i32.const 4))))
-
+  ;; If two writers change `minimum`, the higher one wins. The node asks only about conflicts that the layout
+  ;; leaves open, and takes only those fields from the answer.
   (func (export "cm32p2|rejoin:plugin/resolver@1|resolve")
     (param $key i32) (param $key-length i32) (param $siblings i32) (param $siblings-length i32)
     (param $extras i32) (param $extras-length i32) (param $params i32) (param $params-length i32)
     (result i32)
-    (local $i i32) (local $sibling i32) (local $bytes i32) (local $ancestor i32) (local $ancestor-length i32)
-    (block $searched
+    (local $minimum i32) (local $highest i32) (local $start i32)
+    (loop $each
+      (local.set $minimum (call $quantity (call $find
+        (call $read (i32.load (local.get $siblings)) (i32.load offset=4 (local.get $siblings)))
+        (i32.const 2752))))
+      (if (i32.gt_u (local.get $minimum) (i32.const 9999))
+        (then (return (call $answer_text (i32.const 3) (i32.const 2400))))) ;; keep-siblings
+      (if (i32.gt_u (local.get $minimum) (local.get $highest)) (then (local.set $highest (local.get $minimum))))
+      (local.set $siblings (i32.add (local.get $siblings) (i32.const 40)))
+      (br_if $each (local.tee $siblings-length (i32.sub (local.get $siblings-length) (i32.const 1)))))
+    (local.set $start (global.get $top))
+    (call $write_byte (i32.const 0x7b)) ;; {
+    (call $write (i32.const 2752) (i32.const 10))
+    (call $write_number (local.get $highest))
+    (call $answer_object (local.get $start)))
+
+  ;; Returns the document to store, or the reason for refusing the save.
+  (func (export "cm32p2|rejoin:finisher/finisher@1|finish")
+    (param $key i32) (param $key-length i32) (param $merged i32) (param $merged-length i32)
+    (param $stored i32) (param $stored-length i32) (param $base i32) (param $base-length i32)
+    (param $to i32) (param $to-length i32) (param $params i32) (param $params-length i32)
+    (result i32)
+    (local $item i32) (local $qty i32) (local $total i32) (local $field i32) (local $start i32)
+    (local.set $merged (call $read (local.get $merged) (local.get $merged-length)))
+    (local.set $item (call $first (call $find (local.get $merged) (i32.const 2608))))
+    (block $counted
       (loop $each
-        (br_if $searched (i32.eqz (local.get $extras-length)))
-        (if (i32.eqz (call $compare (i32.load (local.get $extras)) (i32.load offset=4 (local.get $extras))
-              (i32.const 768) (i32.const 8)))
+        (br_if $counted (i32.eqz (local.get $item)))
+        (local.set $qty (call $quantity (call $find (local.get $item) (i32.const 2624))))
+        (if (i32.gt_u (local.get $qty) (i32.const 9999))
+          (then (return (call $answer_text (i32.const 1) (i32.const 2528))))) ;; err
+        (local.set $total (i32.add (local.get $total) (local.get $qty)))
+        (local.set $item (call $next (local.get $item)))
+        (br $each)))
+
+    ;; The result has all other fields, and then the new total.
+    (local.set $start (global.get $top))
+    (call $write_byte (i32.const 0x7b)) ;; {
+    (local.set $field (call $first (local.get $merged)))
+    (block $copied
+      (loop $each
+        (br_if $copied (i32.eqz (local.get $field)))
+        (if (i32.eqz (call $starts_with (local.get $field) (i32.const 2640)))
           (then
-            (local.set $ancestor (i32.load offset=8 (local.get $extras)))
-            (local.set $ancestor-length (i32.load offset=12 (local.get $extras)))))
-        (local.set $extras (i32.add (local.get $extras) (i32.const 16)))
-        (local.set $extras-length (i32.sub (local.get $extras-length) (i32.const 1)))
+            (call $write (local.get $field) (i32.sub (call $end (local.get $field)) (local.get $field)))
+            (call $write_byte (i32.const 0x2c)))) ;; ,
+        (local.set $field (call $next (local.get $field)))
         (br $each)))
-    (local.set $bytes (local.get $ancestor-length))
-    ;; A value of n bytes has at most n lines, so the table has room for all of them.
-    (block $measured
-      (loop $each
-        (br_if $measured (i32.eq (local.get $i) (local.get $siblings-length)))
-        (local.set $sibling (i32.add (local.get $siblings) (i32.mul (local.get $i) (i32.const 40))))
-        (local.set $bytes (i32.add (local.get $bytes) (i32.load offset=4 (local.get $sibling))))
-        (local.set $i (i32.add (local.get $i) (i32.const 1)))
-        (br $each)))
-    (global.set $lines (call $allocate (i32.const 4) (i32.shl (local.get $bytes) (i32.const 4))))
-    (local.set $i (i32.const 0))
-    (block $split
-      (loop $each
-        (br_if $split (i32.eq (local.get $i) (local.get $siblings-length)))
-        (local.set $sibling (i32.add (local.get $siblings) (i32.mul (local.get $i) (i32.const 40))))
-        (global.set $source (i32.add (local.get $i) (i32.const 1)))
-        (call $add_lines (i32.load (local.get $sibling)) (i32.load offset=4 (local.get $sibling)))
-        (local.set $i (i32.add (local.get $i) (i32.const 1)))
-        (br $each)))
-    (global.set $source (i32.const -1))
-    (call $add_lines (local.get $ancestor) (local.get $ancestor-length))
-    (call $join (local.get $bytes) (local.get $siblings-length)))
+    (call $write (i32.const 2640) (i32.const 8))
+    (call $write_number (local.get $total))
+    (call $answer_object (local.get $start)))
 
-  ;; An empty line is no line, so an empty value is an empty list.
-  (func $add_lines (param $at i32) (param $length i32)
-    (local $end i32) (local $from i32)
-    (local.set $end (i32.add (local.get $at) (local.get $length)))
-    (block $done
-      (loop $next
-        (local.set $from (local.get $at))
-        (block $found
-          (loop $byte
-            (br_if $found (i32.eq (local.get $at) (local.get $end)))
-            (br_if $found (i32.eq (i32.load8_u (local.get $at)) (i32.const 10)))
-            (local.set $at (i32.add (local.get $at) (i32.const 1)))
-            (br $byte)))
-        (if (i32.gt_u (local.get $at) (local.get $from))
-          (then (call $mark (call $insert (local.get $from) (i32.sub (local.get $at) (local.get $from))))))
-        (br_if $done (i32.eq (local.get $at) (local.get $end)))
-        (local.set $at (i32.add (local.get $at) (i32.const 1)))
-        (br $next))))
-
-  ;; Notes that the current value has the line of this entry. A sibling counts once.
-  (func $mark (param $entry i32)
-    (if (i32.gt_s (global.get $source) (i32.load offset=12 (local.get $entry)))
-      (then (i32.store offset=8 (local.get $entry) (i32.add (i32.load offset=8 (local.get $entry)) (i32.const 1)))))
-    (i32.store offset=12 (local.get $entry) (global.get $source)))
-
-  ;; Puts a line at its place, unless it is there already: a binary search, then a move. Returns its entry.
-  (func $insert (param $at i32) (param $length i32) (result i32)
-    (local $low i32) (local $high i32) (local $middle i32) (local $order i32) (local $entry i32)
-    (local.set $high (global.get $count))
-    (block $here
-      (loop $halve
-        (br_if $here (i32.ge_u (local.get $low) (local.get $high)))
-        (local.set $middle (i32.shr_u (i32.add (local.get $low) (local.get $high)) (i32.const 1)))
-        (local.set $entry (call $line (local.get $middle)))
-        (local.set $order (call $compare (local.get $at) (local.get $length)
-          (i32.load (local.get $entry)) (i32.load offset=4 (local.get $entry))))
-        (if (i32.eqz (local.get $order)) (then (return (local.get $entry))))
-        (if (i32.lt_s (local.get $order) (i32.const 0))
-          (then (local.set $high (local.get $middle)))
-          (else (local.set $low (i32.add (local.get $middle) (i32.const 1)))))
-        (br $halve)))
-    (local.set $entry (call $line (local.get $low)))
-    (memory.copy (i32.add (local.get $entry) (i32.const 16)) (local.get $entry)
-      (i32.shl (i32.sub (global.get $count) (local.get $low)) (i32.const 4)))
-    (i32.store (local.get $entry) (local.get $at))
-    (i32.store offset=4 (local.get $entry) (local.get $length))
-    (i64.store offset=8 (local.get $entry) (i64.const 0))
-    (global.set $count (i32.add (global.get $count) (i32.const 1)))
-    (local.get $entry))
-
-  ;; Less than, equal to or greater than zero, byte by byte.
-  (func $compare (param $a i32) (param $a-length i32) (param $b i32) (param $b-length i32) (result i32)
-    (local $i i32) (local $difference i32)
-    (loop $next
-      (if (i32.or (i32.eq (local.get $i) (local.get $a-length)) (i32.eq (local.get $i) (local.get $b-length)))
-        (then (return (i32.sub (local.get $a-length) (local.get $b-length)))))
-      (local.set $difference (i32.sub
-        (i32.load8_u (i32.add (local.get $a) (local.get $i)))
-        (i32.load8_u (i32.add (local.get $b) (local.get $i)))))
-      (if (local.get $difference) (then (return (local.get $difference))))
-      (local.set $i (i32.add (local.get $i) (i32.const 1)))
-      (br $next))
-    (unreachable))
-
-  ;; The answer `merged` with the lines that stay, a newline between each two.
-  (func $join (param $bytes i32) (param $siblings i32) (result i32)
-    (local $merged i32) (local $end i32) (local $i i32) (local $entry i32)
-    (local.set $merged (call $allocate (i32.const 1) (i32.add (local.get $bytes) (global.get $count))))
-    (local.set $end (local.get $merged))
-    (block $done
-      (loop $next
-        (br_if $done (i32.eq (local.get $i) (global.get $count)))
-        (local.set $entry (call $line (local.get $i)))
-        (local.set $i (i32.add (local.get $i) (i32.const 1)))
-        ;; A line of the ancestor stays only if every sibling still has it.
-        (br_if $next (i32.and
-          (i32.eq (i32.load offset=12 (local.get $entry)) (i32.const -1))
-          (i32.lt_u (i32.load offset=8 (local.get $entry)) (local.get $siblings))))
-        (if (i32.gt_u (local.get $end) (local.get $merged))
-          (then
-            (i32.store8 (local.get $end) (i32.const 10))
-            (local.set $end (i32.add (local.get $end) (i32.const 1)))))
-        (memory.copy (local.get $end) (i32.load (local.get $entry)) (i32.load offset=4 (local.get $entry)))
-        (local.set $end (i32.add (local.get $end) (i32.load offset=4 (local.get $entry))))
-        (br $next)))
-    (i32.store8 (i32.const 16) (i32.const 0)) ;; merged
-    (i32.store (i32.const 20) (local.get $merged))
-    (i32.store (i32.const 24) (i32.sub (local.get $end) (local.get $merged)))
+  (func $answer_text (param $tag i32) (param $text i32) (result i32)
+    (i32.store8 (i32.const 16) (local.get $tag))
+    (call $put_text (i32.const 20) (local.get $text))
     (i32.const 16))
 
+  ;; Closes the object that has been written, and answers with it. The tag 0 means both `merged` and `ok`.
+  (func $answer_object (param $start i32) (result i32)
+    (call $write_byte (i32.const 0x7d)) ;; }
+    (i32.store8 (i32.const 16) (i32.const 0))
+    (i32.store (i32.const 20) (local.get $start))
+    (i32.store (i32.const 24) (i32.sub (global.get $top) (local.get $start)))
+    (i32.const 16))
+
+  ;; The whole number at this address. Anything else gives more than 9999.
+  (func $quantity (param $at i32) (result i32)
+    (local $end i32) (local $digit i32) (local $number i32)
+    (if (i32.eqz (local.get $at)) (then (return (i32.const -1))))
+    (local.set $end (call $end (local.get $at)))
+    (loop $each
+      (local.set $digit (i32.sub (i32.load8_u (local.get $at)) (i32.const 0x30)))
+      (if (i32.or (i32.gt_u (local.get $digit) (i32.const 9)) (i32.gt_u (local.get $number) (i32.const 9999)))
+        (then (return (i32.const -1))))
+      (local.set $number (i32.add (i32.mul (local.get $number) (i32.const 10)) (local.get $digit)))
+      (local.set $at (i32.add (local.get $at) (i32.const 1)))
+      (br_if $each (i32.lt_u (local.get $at) (local.get $end))))
+    (local.get $number))
+
+  ;; ---- Reading JSON. The node's documents have no white space. Address 0 stands for "none". ----
+
+  ;; A copy that ends with two zero bytes, so that a scan stops even in malformed JSON.
+  (func $read (param $at i32) (param $length i32) (result i32)
+    (local $copy i32)
+    (local.set $copy (call $allocate (i32.const 1) (i32.add (local.get $length) (i32.const 2))))
+    (memory.copy (local.get $copy) (local.get $at) (local.get $length))
+    (local.get $copy))
+
+  ;; The first field of an object, or item of an array. With bit 5 set, [ and ] become { and }.
+  (func $first (param $at i32) (result i32)
+    (select (i32.add (local.get $at) (i32.const 1)) (i32.const 0)
+      (i32.and
+        (i32.eq (i32.or (i32.load8_u (local.get $at)) (i32.const 0x20)) (i32.const 0x7b))
+        (i32.ne (i32.or (i32.load8_u offset=1 (local.get $at)) (i32.const 0x20)) (i32.const 0x7d)))))
+
+  ;; The field or item after this one.
+  (func $next (param $at i32) (result i32)
+    (local.set $at (call $end (local.get $at)))
+    (select (i32.add (local.get $at) (i32.const 1)) (i32.const 0)
+      (i32.eq (i32.load8_u (local.get $at)) (i32.const 0x2c))))
+
+  ;; The comma or closing bracket that ends a field or item.
+  (func $end (param $at i32) (result i32)
+    (local $byte i32) (local $depth i32) (local $in-string i32)
+    (loop $each
+      (local.set $byte (i32.load8_u (local.get $at)))
+      (if (i32.eqz (local.get $byte)) (then (return (local.get $at))))
+      (local.set $in-string (i32.xor (local.get $in-string) (i32.eq (local.get $byte) (i32.const 0x22))))
+      (if (i32.eqz (local.get $in-string))
+        (then
+          (local.set $depth (i32.add (local.get $depth) (i32.sub
+            (i32.eq (i32.or (local.get $byte) (i32.const 0x20)) (i32.const 0x7b))
+            (i32.eq (i32.or (local.get $byte) (i32.const 0x20)) (i32.const 0x7d)))))
+          (if (i32.lt_s (local.get $depth) (i32.eq (local.get $byte) (i32.const 0x2c)))
+            (then (return (local.get $at))))))
+      ;; A backslash takes the next byte with it.
+      (local.set $at (i32.add (local.get $at)
+        (select (i32.const 2) (i32.const 1) (i32.eq (local.get $byte) (i32.const 0x5c)))))
+      (br $each))
+    (unreachable))
+
+  ;; The value of an object's field. The name has its quotes and colon.
+  (func $find (param $object i32) (param $name i32) (result i32)
+    (local $field i32) (local $value i32)
+    (local.set $field (call $first (local.get $object)))
+    (loop $each
+      (if (local.get $field)
+        (then
+          (local.set $value (call $starts_with (local.get $field) (local.get $name)))
+          (local.set $field (call $next (local.get $field)))
+          (br_if $each (i32.eqz (local.get $value))))))
+    (local.get $value))
+
+  ;; What follows the text, if it is at this address.
+  (func $starts_with (param $at i32) (param $text i32) (result i32)
+    (loop $each
+      (if (i32.ne (i32.load8_u (local.get $at)) (i32.load8_u (local.get $text))) (then (return (i32.const 0))))
+      (local.set $at (i32.add (local.get $at) (i32.const 1)))
+      (local.set $text (i32.add (local.get $text) (i32.const 1)))
+      (br_if $each (i32.load8_u (local.get $text))))
+    (local.get $at))
+
+  ;; ---- Writing. Allocations of single bytes follow each other without gaps. ----
+
+  (func $write (param $at i32) (param $length i32)
+    (memory.copy (call $allocate (i32.const 1) (local.get $length)) (local.get $at) (local.get $length)))
+
+  (func $write_byte (param $byte i32)
+    (i32.store8 (call $allocate (i32.const 1) (i32.const 1)) (local.get $byte)))
+
+  (func $write_number (param $number i32)
+    (if (i32.ge_u (local.get $number) (i32.const 10))
+      (then (call $write_number (i32.div_u (local.get $number) (i32.const 10)))))
+    (call $write_byte (i32.add (i32.const 0x30) (i32.rem_u (local.get $number) (i32.const 10)))))
+
   ;; Texts have room up to the next number, less one byte.
-  (data (i32.const 256) "line-union")
-  (data (i32.const 384) "0.1.0")
-  (data (i32.const 448) "line-union takes no params; bind the bucket with empty params")
-  (data (i32.const 640) "text/plain")
-  (data (i32.const 656) "list")
-  (data (i32.const 672) "apple\npear")
-  (data (i32.const 688) "pear\nplum")
-  (data (i32.const 704) "apple")
-  (data (i32.const 720) "quince")
-  (data (i32.const 752) "three-way")
-  (data (i32.const 768) "ancestor"))
+  (data (i32.const 2048) "stock-count")
+  (data (i32.const 2176) "0.1.0")
+  (data (i32.const 2240) "stock-count takes no params; bind the bucket with empty params")
+  (data (i32.const 2400) "stock-count merges only a minimum from 0 to 9999")
+  (data (i32.const 2528) "each item needs a qty, a whole number from 0 to 9999")
+  (data (i32.const 2608) "\"items\":")
+  (data (i32.const 2624) "\"qty\":")
+  (data (i32.const 2640) "\"total\":")
+  (data (i32.const 2656) "fields")
+  (data (i32.const 2672) "shop")
+  (data (i32.const 2688) "{\"minimum\":12}")
+  (data (i32.const 2720) "{\"minimum\":5}")
+  (data (i32.const 2752) "\"minimum\":")
+  ;; Items are matched by `id`, and changes of a `qty` add up. Under `latest` and `whole`, the later save wins.
+  (data (i32.const 3072)
+    "{\"fields\": {"
+    "  \"items\": {\"by\": \"id\", \"items\": {\"fields\": {\"qty\": \"sum\"}, \"others\": \"latest\"}},"
+    "  \"minimum\": \"single\","
+    "  \"total\": \"whole\""
+    "}, \"others\": \"latest\"}"))

@@ -2,7 +2,7 @@
 //!
 //! Lays out the records of wit/plugin.wit by the canonical ABI: a list or string is a pointer and a
 //! length, a record its fields in order, which is what `extern struct` does on wasm32. Holds no policy:
-//! {{source}} defines `description`, `checkParams` and, in a resolver, `resolve`.
+//! {{source}} defines `description`, `checkParams` and, in a resolver, `resolve` and perhaps `finish`.
 //!
 //! Invariant: a call lives in an instance of its own, so memory is handed out and never taken back.
 
@@ -83,6 +83,30 @@ pub const Resolution = extern struct {
     }
 };
 
+/// `merged` is the three-way merge of `stored`, the writer's `base` and its `to`. All four are JSON objects.
+pub const Save = struct {
+    key: []const u8,
+    merged: []const u8,
+    stored: []const u8,
+    base: []const u8,
+    to: []const u8,
+    params: []const u8,
+};
+
+/// `result<list<u8>, string>`: what `finish` returns.
+pub const Finished = extern struct {
+    is_refused: u8,
+    bytes: Bytes,
+
+    pub fn store(document: []const u8) Finished {
+        return .{ .is_refused = 0, .bytes = .of(document) };
+    }
+
+    pub fn refuse(reason: []const u8) Finished {
+        return .{ .is_refused = 1, .bytes = .of(reason) };
+    }
+};
+
 /// False in unit tests, which run natively.
 const is_wasm = @import("builtin").target.cpu.arch.isWasm();
 
@@ -127,6 +151,7 @@ var resolution: Resolution = undefined;
 
 comptime {
     if (@hasDecl(plugin, "resolve")) @export(&resolve, .{ .name = "cm32p2|rejoin:plugin/resolver@1|resolve" });
+    if (@hasDecl(plugin, "finish")) @export(&finish, .{ .name = "cm32p2|rejoin:finisher/finisher@1|finish" });
 }
 
 fn resolve(
@@ -142,4 +167,31 @@ fn resolve(
     const ancestor = find(extras[0..extras_length], "ancestor");
     resolution = plugin.resolve(key[0..key_length], siblings[0..siblings_length], ancestor, params[0..params_length]);
     return &resolution;
+}
+
+var finished: Finished = undefined;
+
+fn finish(
+    key: [*]const u8,
+    key_length: u32,
+    merged: [*]const u8,
+    merged_length: u32,
+    stored: [*]const u8,
+    stored_length: u32,
+    base: [*]const u8,
+    base_length: u32,
+    to: [*]const u8,
+    to_length: u32,
+    params: [*]const u8,
+    params_length: u32,
+) callconv(.c) *const Finished {
+    finished = plugin.finish(.{
+        .key = key[0..key_length],
+        .merged = merged[0..merged_length],
+        .stored = stored[0..stored_length],
+        .base = base[0..base_length],
+        .to = to[0..to_length],
+        .params = params[0..params_length],
+    }) catch |failure| .refuse(@errorName(failure));
+    return &finished;
 }

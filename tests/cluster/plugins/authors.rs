@@ -3,7 +3,7 @@
 //! What needs a toolchain is committed or translated here; the way with the tools themselves is `.ci/run languages`.
 
 use crate::harness::{Harness, WAIT_MAX, rejoin_binary};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::Path;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -80,23 +80,26 @@ async fn a_newcomers_plugin_merges_a_conflict_in_each_of_three_languages() {
         let digest = pushed["digest"].as_str().expect("a digest").to_owned();
         let create = ["bucket", "create", lang, "--resolver", &digest];
         // A busy machine may hold a resolver up for longer than it has by default.
-        let options = ["--merge-on-put", "false", "--resolver-limit", "wall=2s"];
+        let options = ["--edits", "--resolver-limit", "wall=2s"];
         author.line(&[&create[..], &options].concat()).await;
         harness.all_agree().await;
-        for value in ["pear\napple", "quince\npear"] {
+        let stock = |qty: u32, minimum: u32| json!({"items": [{"id": "tea", "qty": qty}], "minimum": minimum});
+        let first = stock(10, 1).to_string();
+        author.line(&["put", lang, "shop", &first]).await;
+        let get = ["get", lang, "shop", "--r", "3"];
+        let read = author.line(&get).await.to_string();
+        std::fs::write(folder.join("read.json"), read).expect("a writable folder");
+        for to in [stock(8, 12), stock(7, 5)] {
+            let to = to.to_string();
             author
-                .line(&["put", lang, "fruit", value, "--w", "3"])
+                .line(&["put", lang, "shop", &to, "--from", "read.json"])
                 .await;
         }
-        let get = ["get", lang, "fruit", "--r", "3", "--siblings"];
         let seen = author.line(&get).await;
+        let merged = seen["values"][0]["value"].as_str().expect("text");
         assert_eq!(
-            seen["values"][0]["value"], "apple\npear\nquince",
-            "{lang}: {seen}"
-        );
-        assert_eq!(
-            seen["siblings"].as_array().map(Vec::len),
-            Some(2),
+            serde_json::from_str::<Value>(merged).expect("JSON"),
+            json!({"items": [{"id": "tea", "qty": 5}], "minimum": 12, "total": 5}),
             "{lang}: {seen}"
         );
         harness.end().await;

@@ -5,13 +5,8 @@
 //!
 //! Invariant: each test works in a temporary folder, and no variable of the caller's chooses a tool.
 
-use bytes::Bytes;
 use rejoin_core::bucket::Binding;
-use rejoin_core::causality::ancestry::assume_ancestor;
-use rejoin_core::causality::version::Version;
-use rejoin_core::names::{BucketName, Digest, Key};
-use rejoin_core::reconcile::answer::{Answer, Resolution};
-use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_sandbox::fixtures::PreparedFixture;
 use rejoin_sandbox::inspection::Names;
 use rejoin_sandbox::library::Library;
 use serde_json::Value;
@@ -144,7 +139,7 @@ fn a_new_project_carries_its_name_the_contract_and_fixtures_in_every_language() 
         for file in files {
             let text = workdir.read(&format!("{name}/{}", file.as_str().expect("a path")));
             let text = String::from_utf8(text).expect("text");
-            let left = ["line-union", "{{lang", "{{source}}", "{{needs}}"];
+            let left = ["stock-count", "{{lang", "{{source}}", "{{needs}}"];
             let left: Vec<_> = left.iter().filter(|word| text.contains(**word)).collect();
             assert!(left.is_empty(), "{lang}: {file} still has {left:?}");
         }
@@ -159,10 +154,14 @@ fn a_new_project_carries_its_name_the_contract_and_fixtures_in_every_language() 
                 .contains(&format!("name = \"{name}\""))
         );
         assert_eq!(
+            workdir.text(&format!("{name}/wit/deps/finisher.wit")),
+            include_str!("../../../wit/finisher-v1/plugin.wit")
+        );
+        assert_eq!(
             fs::read_dir(workdir.path(&name).join("fixtures"))
                 .expect("it is there")
                 .count(),
-            4
+            fixtures().len()
         );
     }
 }
@@ -184,7 +183,13 @@ fn new_data_type_has_the_updater_contract_or_is_refused_for_its_language() {
             |file: &str| String::from_utf8(workdir.read(&format!("{name}/{file}"))).expect("text");
         for file in made["files"].as_array().expect("a list") {
             let text = read(file.as_str().expect("a path"));
-            for word in ["line-union", "vote-count", "{{lang", "{{world}}"] {
+            for word in [
+                "stock-count",
+                "vote-count",
+                "{{lang",
+                "{{world}}",
+                "#finish",
+            ] {
                 assert!(!text.contains(word), "{lang}: {file} still has {word}");
             }
         }
@@ -227,7 +232,7 @@ fn new_validator_declares_its_level_and_has_every_shared_fixture() {
         let text: String = files
             .map(|file| workdir.text(&format!("{lang}/{}", file.as_str().expect("a path"))))
             .collect();
-        for word in ["line-union", "vote-count", "owner-only", "{{source}}"] {
+        for word in ["stock-count", "vote-count", "owner-only", "{{source}}"] {
             assert!(!text.contains(word), "{lang} still has {word}");
         }
         assert!(text.contains("world = \"validator-plugin\""), "{lang}");
@@ -262,7 +267,7 @@ fn build_names_an_export_that_the_world_promises_and_the_plugin_lacks() {
     ] {
         workdir.write(
             "list/rejoin-plugin.toml",
-            manifest.replace("resolver-plugin", world),
+            manifest.replace("edits-plugin", world),
         );
         let output = workdir.rejoin(&["plugin", "build", "list"]);
         let said = String::from_utf8_lossy(&output.stderr);
@@ -270,6 +275,34 @@ fn build_names_an_export_that_the_world_promises_and_the_plugin_lacks() {
         assert_eq!(output.status.success(), is_built, "{world}");
         assert_eq!(workdir.path("list/build/list.wasm").exists(), is_built);
     }
+}
+
+#[test]
+fn project_of_the_plain_resolver_world_builds_without_the_finisher_contract() {
+    let workdir = Workdir::new();
+    workdir.project("list");
+    let manifest = workdir.text("list/rejoin-plugin.toml");
+    let finish = r#"(export "cm32p2|rejoin:finisher/finisher@1|finish")"#;
+    let source = workdir.text("list/resolver.wat").replace(finish, "");
+    workdir.write(
+        "list/translated.wasm",
+        wat::parse_str(source).expect("it is well formed"),
+    );
+    let build = || {
+        let output = workdir.rejoin(&["plugin", "build", "list"]);
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{said}");
+        said
+    };
+    assert!(build().contains("not export `finisher`"));
+
+    workdir.write(
+        "list/rejoin-plugin.toml",
+        manifest.replace("edits-plugin", "resolver-plugin"),
+    );
+    fs::remove_file(workdir.path("list/wit/edits.wit")).expect("it is there");
+    assert!(!build().contains("not export"));
+    assert!(!workdir.path("list/wit/edits.wit").exists());
 }
 
 /// `.ci/languages` installs what the page prints, so it tests the versions that the templates pin.
@@ -301,26 +334,29 @@ fn manual_installs_the_versions_that_the_templates_pin() {
 #[test]
 fn tool_of_another_version_than_the_pin_builds_with_a_warning() {
     let workdir = Workdir::new();
-    workdir.done(&["plugin", "new", "line-union", "--lang", "assemblyscript"]);
+    workdir.done(&["plugin", "new", "stock-count", "--lang", "assemblyscript"]);
     workdir.write(
-        "line-union/ready.wasm",
+        "stock-count/ready.wasm",
         wat::parse_str(TEXT).expect("the template is well formed"),
     );
     workdir.write(
         "asc",
-        "if [ \"$1\" = --version ]; then echo Version 0.27.3; else cp ready.wasm build/line-union.core.wasm; fi",
+        "if [ \"$1\" = --version ]; then echo Version 0.27.3; else cp ready.wasm build/stock-count.core.wasm; fi",
     );
-    let unpinned = "name = \"line-union\"\nversion = \"0.1.0\"\nlang = \"assemblyscript\"\n";
+    let unpinned = "name = \"stock-count\"\nversion = \"0.1.0\"\nlang = \"assemblyscript\"\n";
     let cases = [
         ("", true),
         ("[tools]\nassemblyscript = \"0.2\"\n", true),
         ("[tools]\nassemblyscript = \"0.27\"\n", false),
     ];
     for (pins, warns) in cases {
-        workdir.write("line-union/rejoin-plugin.toml", format!("{unpinned}{pins}"));
+        workdir.write(
+            "stock-count/rejoin-plugin.toml",
+            format!("{unpinned}{pins}"),
+        );
         let output = Command::new(env!("CARGO_BIN_EXE_rejoin"))
             .args(["plugin", "build"])
-            .current_dir(workdir.path("line-union"))
+            .current_dir(workdir.path("stock-count"))
             .env("REJOIN_ASC", "sh ../asc")
             .output()
             .expect("it starts");
@@ -417,7 +453,11 @@ fn a_build_leaves_a_component_and_says_everything_that_a_node_would() {
     );
     assert_eq!(
         said["exports"],
-        serde_json::json!(["rejoin:plugin/about@1.0.0", "rejoin:plugin/resolver@1.0.0"])
+        serde_json::json!([
+            "rejoin:plugin/about@1.0.0",
+            "rejoin:plugin/resolver@1.0.0",
+            "rejoin:finisher/finisher@1.0.0"
+        ])
     );
     assert_eq!(said["laws_claimed"].as_array().map(Vec::len), Some(3));
     assert_eq!(said["plugin_bytes_max"], 32 << 20);
@@ -519,64 +559,18 @@ impl Node {
             _folder: folder,
         }
     }
-
-    fn resolve(&self, digest: Digest, fixture: &Value) -> Resolution {
-        let bucket = BucketName::new("bucket").expect("a good name");
-        let key = fixture["key"].as_str().expect("a key").to_owned();
-        let siblings = fixture["siblings"].as_array().expect("a list").iter();
-        let mut siblings: Vec<_> = siblings.map(version).collect();
-        let ancestor = fixture.get("ancestor").map(|value| bytes(value).into());
-        assume_ancestor(&mut siblings, ancestor.as_ref());
-        let question = Question {
-            key: Key::new(bucket, Bytes::from(key)).expect("a good key"),
-            binding: Binding::new(digest),
-            ask: Ask::Resolve(canonical(siblings).try_into().expect("several siblings")),
-        };
-        match self.library.answer(&question).answer {
-            Answer::Resolved { resolution, .. } => resolution,
-            other => panic!("no resolution: {other:?}"),
-        }
-    }
 }
 
-fn version(sibling: &Value) -> Version {
-    let at = sibling["written_at_ms"].as_u64().unwrap_or(0);
-    Version::value(bytes(&sibling["value"]), at)
-}
-
-/// A value of a fixture: text, or `{"base64": "..."}`.
-fn bytes(value: &Value) -> Vec<u8> {
-    match (value.as_str(), value["base64"].as_str()) {
-        (Some(text), _) => text.as_bytes().to_vec(),
-        (_, Some(text)) => from_base64(text),
-        _ => panic!("{value} is no value"),
-    }
-}
-
-fn from_base64(text: &str) -> Vec<u8> {
-    const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut held, mut bits, mut bytes) = (0u32, 0, Vec::new());
-    for letter in text.bytes().filter(|letter| *letter != b'=') {
-        let place = ALPHABET.iter().position(|each| *each == letter);
-        held = held << 6 | place.expect("a letter of the alphabet") as u32;
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.push((held >> bits) as u8);
-        }
-    }
-    bytes
-}
-
-fn fixtures() -> Vec<Value> {
+/// The fixtures that all templates share, as JSON.
+fn fixtures() -> Vec<String> {
     let folder = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/plugins/templates/shared/fixtures"
     );
     let files = fs::read_dir(folder).expect("the fixtures are there");
-    let parse = |path: PathBuf| serde_json::from_slice(&fs::read(path).expect("a file"));
-    let fixtures = files.map(|file| parse(file.expect("an entry").path()).expect("JSON"));
-    fixtures.collect()
+    files
+        .map(|file| fs::read_to_string(file.expect("an entry").path()).expect("text"))
+        .collect()
 }
 
 fn committed(lang: &str) -> Vec<u8> {
@@ -589,7 +583,7 @@ fn committed(lang: &str) -> Vec<u8> {
 async fn the_template_is_the_same_resolver_in_every_language() {
     let node = Node::open();
     let fixtures = fixtures();
-    assert_eq!(fixtures.len(), 4);
+    assert_eq!(fixtures.len(), 6);
     for lang in COMMITTED {
         let component = committed(lang);
         let names = Names::read(&component).expect("a component");
@@ -599,20 +593,20 @@ async fn the_template_is_the_same_resolver_in_every_language() {
         let said = &admitted.description;
         assert_eq!(
             (said.name.as_str(), said.version.as_str()),
-            ("line-union", "0.1.0"),
+            ("stock-count", "0.1.0"),
             "{lang}"
         );
         assert!(
             said.laws.commutative && said.laws.associative && said.laws.idempotent,
             "{lang}"
         );
-        assert_eq!(said.samples.len(), 2, "{lang}");
+        assert_eq!(said.samples.len(), 1, "{lang}");
         if lang == "assemblyscript" {
             // Its glue lays the samples out by hand.
             let (key, first) = (&said.samples[0].key, &said.samples[0].siblings[0]);
             assert_eq!(
                 (&key[..], first.written_at_ms),
-                (&b"list"[..], 1_700_000_002_000)
+                (&b"shop"[..], 1_700_000_002_000)
             );
             assert_eq!(first.metadata["device"], "phone");
         }
@@ -625,17 +619,15 @@ async fn the_template_is_the_same_resolver_in_every_language() {
             .check_params(admitted.digest, b"x")
             .expect_err(lang);
         assert!(
-            refused.to_string().contains("line-union takes no params"),
+            refused.to_string().contains("stock-count takes no params"),
             "{lang}: {refused}"
         );
+        let binding = Binding::new(admitted.digest);
         for fixture in &fixtures {
-            let merged = bytes(&fixture["expect"]["merged"]);
-            let expected = Resolution::Merged(merged.into());
-            assert_eq!(
-                node.resolve(admitted.digest, fixture),
-                expected,
-                "{lang}: {fixture}"
-            );
+            let result = PreparedFixture::parse(fixture, lang, &binding)
+                .and_then(|prepared| prepared.run(&node.library, &admitted))
+                .expect("the fixture is well formed");
+            assert_eq!(result.failure, None, "{lang}: {fixture}");
         }
     }
 }

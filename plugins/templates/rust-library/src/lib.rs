@@ -1,4 +1,4 @@
-//! The resolver `line-union`. A set of lines stands in for your library; rejoin.rs says what each function must do.
+//! The resolver `stock-count`. A set of lines stands in for your library; rejoin.rs says what each function must do.
 
 mod rejoin;
 

@@ -129,7 +129,7 @@ impl about::Guest for Plugin {
         if params.is_empty() {
             Ok(())
         } else {
-            Err("line-union takes no params; bind the bucket with empty params".into())
+            Err("stock-count takes no params; bind the bucket with empty params".into())
         }
     }
 }

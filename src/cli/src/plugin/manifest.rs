@@ -5,7 +5,9 @@
 //! Invariant: a manifest that is read has a good name and a known language.
 
 use super::new::check_name;
-use super::template::{FULL_WORLD, LIBRARY_WORLD, RESOLVER_WORLD, TYPE_WORLD, VALIDATOR_WORLD};
+use super::template::{
+    EDITS_WORLD, FULL_WORLD, LIBRARY_WORLD, RESOLVER_WORLD, TYPE_WORLD, VALIDATOR_WORLD,
+};
 use crate::arguments::author::Language;
 use anyhow::{Context as _, bail, ensure};
 use rejoin_system::by_name::ByName;
@@ -64,6 +66,7 @@ impl Manifest {
         check_name(&self.name)?;
         let worlds = [
             RESOLVER_WORLD,
+            EDITS_WORLD,
             VALIDATOR_WORLD,
             FULL_WORLD,
             TYPE_WORLD,

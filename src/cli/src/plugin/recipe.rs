@@ -57,7 +57,7 @@ fn main_module(folder: &Path, extension: &str) -> &'static str {
     }
 }
 
-/// A project that began as a resolver lacks the contract of a data type or a wrapped library.
+/// A project whose world has changed may lack the contract of a finisher, a data type or a wrapped library.
 fn add_further_wit(folder: &Path, world: &str) -> anyhow::Result<()> {
     for (path, text) in further_wit(world) {
         let path = folder.join(path);

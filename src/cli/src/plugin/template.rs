@@ -1,4 +1,4 @@
-//! The projects that `rejoin plugin new` writes: the resolver `line-union` in each language, and the validator
+//! The projects that `rejoin plugin new` writes: the resolver `stock-count` in each language, and the validator
 //! `owner-only` in all but one. Some also have the data type `vote-count`, and a resolver that is ready to wrap a library.
 //!
 //! The files are in `plugins/templates`, the contract in `wit`, the C headers in `plugins/abi`; the binary
@@ -11,6 +11,8 @@ use crate::arguments::author::Language;
 
 /// The world of a resolver, which is the default.
 pub const RESOLVER_WORLD: &str = "resolver-plugin";
+/// The world of a resolver that also exports `finish`, for a bucket with edits.
+pub const EDITS_WORLD: &str = "edits-plugin";
 /// The world of a validator.
 pub const VALIDATOR_WORLD: &str = "validator-plugin";
 /// The world of a plugin with both roles.
@@ -32,6 +34,8 @@ pub struct Template {
     /// What has to be installed.
     tools: &'static [Tool],
     files: &'static [TemplateFile],
+    /// What the resolver needs for the export `finish`, and the other kinds must not have.
+    finisher_files: &'static [TemplateFile],
     /// What a data type has instead of the files of the same path, or in addition. Empty if there is no such template.
     type_files: &'static [TemplateFile],
     /// The same for a resolver that wraps a library.
@@ -111,6 +115,11 @@ const SHARED: &[TemplateFile] = &[
     ("wit/plugin.wit", text!("wit/v1/plugin.wit")),
 ];
 
+const EDITS_WIT: &[TemplateFile] = &[
+    ("wit/edits.wit", text!("plugins/templates/shared/edits.wit")),
+    ("wit/deps/finisher.wit", text!("wit/finisher-v1/plugin.wit")),
+];
+
 const TYPE_WIT: &[TemplateFile] = &[
     (
         "wit/type.wit",
@@ -130,6 +139,7 @@ const LIBRARY_WIT: &[TemplateFile] = &[
 /// The interfaces that a world exports beside `about`.
 pub fn world_exports(world: &str) -> &'static [&'static str] {
     match world {
+        EDITS_WORLD => &["resolver", "finisher"],
         VALIDATOR_WORLD => &["validator"],
         FULL_WORLD => &["resolver", "validator"],
         TYPE_WORLD => &["resolver", "updater"],
@@ -141,6 +151,7 @@ pub fn world_exports(world: &str) -> &'static [&'static str] {
 /// What a world needs beside wit/plugin.wit.
 pub fn further_wit(world: &str) -> &'static [TemplateFile] {
     match world {
+        EDITS_WORLD => EDITS_WIT,
         TYPE_WORLD => TYPE_WIT,
         LIBRARY_WORLD => LIBRARY_WIT,
         _ => &[],
@@ -149,17 +160,19 @@ pub fn further_wit(world: &str) -> &'static [TemplateFile] {
 
 pub const RESOLVER: ProjectKind = ProjectKind {
     what: "a resolver",
-    example: "the union of lines",
-    option: "--ancestors 2 --resolver",
+    example: "items in stock, and their total",
+    option: "--edits --resolver",
     languages: "any language",
-    name: "line-union",
-    world: RESOLVER_WORLD,
+    name: "stock-count",
+    world: EDITS_WORLD,
     files: readme_and_fixtures!(
         "shared",
-        "any-bytes",
-        "empty-list",
-        "removed-line",
-        "two-lists"
+        "counts-add-up",
+        "higher-minimum",
+        "other-fields",
+        "removed-item",
+        "sold-twice",
+        "undeclared-array"
     ),
 };
 
@@ -210,6 +223,7 @@ pub const DATA_TYPE: ProjectKind = ProjectKind {
 pub const LIBRARY: ProjectKind = ProjectKind {
     what: "a resolver for a library",
     example: "a set of lines stands in for yours",
+    option: "--resolver",
     languages: "rust or js",
     world: LIBRARY_WORLD,
     files: &[(
@@ -228,20 +242,11 @@ const RUST: Template = Template {
         ("Cargo.lock", text!("plugins/templates/rust/Cargo.lock")),
         ("src/lib.rs", text!("plugins/templates/rust/src/lib.rs")),
     ],
-    type_files: &[
-        (
-            "Cargo.toml",
-            text!("plugins/templates/rust-type/Cargo.toml.in"),
-        ),
-        (
-            "Cargo.lock",
-            text!("plugins/templates/rust-type/Cargo.lock"),
-        ),
-        (
-            "src/lib.rs",
-            text!("plugins/templates/rust-type/src/lib.rs"),
-        ),
-    ],
+    finisher_files: &[],
+    type_files: &[(
+        "src/lib.rs",
+        text!("plugins/templates/rust-type/src/lib.rs"),
+    )],
     library_files: &[
         (
             "src/lib.rs",
@@ -261,14 +266,8 @@ const RUST: Template = Template {
             "src/rejoin.rs",
             text!("plugins/templates/rust-validator/src/rejoin.rs"),
         ),
-        (
-            "Cargo.toml",
-            text!("plugins/templates/rust-type/Cargo.toml.in"),
-        ),
-        (
-            "Cargo.lock",
-            text!("plugins/templates/rust-type/Cargo.lock"),
-        ),
+        ("Cargo.toml", text!("plugins/templates/rust/Cargo.toml.in")),
+        ("Cargo.lock", text!("plugins/templates/rust/Cargo.lock")),
     ],
 };
 
@@ -286,6 +285,10 @@ const C: Template = Template {
         ),
         ("rejoin_json.h", text!("plugins/templates/c/rejoin_json.h")),
     ],
+    finisher_files: &[(
+        "rejoin_finisher.h",
+        text!("plugins/templates/c/rejoin_finisher.h"),
+    )],
     type_files: &[],
     library_files: &[],
     validator_files: &[
@@ -311,6 +314,7 @@ const ZIG: Template = Template {
         ("resolver.zig", text!("plugins/templates/zig/resolver.zig")),
         ("rejoin.zig", text!("plugins/templates/zig/rejoin.zig")),
     ],
+    finisher_files: &[],
     type_files: &[],
     library_files: &[],
     validator_files: &[
@@ -349,6 +353,7 @@ const ASSEMBLYSCRIPT: Template = Template {
         ),
         ("json.ts", text!("plugins/templates/assemblyscript/json.ts")),
     ],
+    finisher_files: &[],
     type_files: &[],
     library_files: &[],
     validator_files: &[
@@ -387,6 +392,7 @@ const JAVASCRIPT: Template = Template {
         ),
         PACKAGE_JSON,
     ],
+    finisher_files: &[],
     type_files: &[(
         "resolver.js",
         text!("plugins/templates/javascript/data-type.js"),
@@ -433,6 +439,7 @@ const TYPESCRIPT: Template = Template {
         ),
         PACKAGE_JSON,
     ],
+    finisher_files: &[],
     type_files: &[(
         "resolver.ts",
         text!("plugins/templates/typescript/data-type.ts"),
@@ -460,6 +467,7 @@ const PYTHON: Template = Template {
     source: "resolver.py",
     tools: &[tool::COMPONENTIZE_PY],
     files: &[("resolver.py", text!("plugins/templates/python/resolver.py"))],
+    finisher_files: &[],
     type_files: &[(
         "resolver.py",
         text!("plugins/templates/python/data_type.py"),
@@ -482,6 +490,7 @@ const WAT: Template = Template {
     source: "resolver.wat",
     tools: &[tool::WAT],
     files: &[("resolver.wat", text!("plugins/templates/wat/resolver.wat"))],
+    finisher_files: &[],
     type_files: &[],
     library_files: &[],
     validator_files: &[],
@@ -501,6 +510,10 @@ const GO: Template = Template {
             text!("plugins/templates/go/rejoin_resolver.go"),
         ),
     ],
+    finisher_files: &[(
+        "rejoin_finisher.go",
+        text!("plugins/templates/go/rejoin_finisher.go"),
+    )],
     type_files: &[
         ("resolver.go", text!("plugins/templates/go/data_type.go")),
         ("updater.go", text!("plugins/templates/go/updater.go")),
@@ -568,7 +581,7 @@ impl Template {
             TYPE_WORLD => (self.files, self.type_files),
             LIBRARY_WORLD => (self.files, self.library_files),
             VALIDATOR_WORLD => (&[][..], self.validator_files),
-            _ => (&[][..], self.files),
+            _ => (self.finisher_files, self.files),
         };
         if own.is_empty() {
             return None;

@@ -160,13 +160,14 @@ fn failure_views(
     project: &Path,
 ) -> Vec<FailureView> {
     // A native test calls `resolve` alone, without the upcaster, and compares bytes.
-    let language = Manifest::read(project)
-        .and_then(|manifest| manifest.language())
+    let manifest = Manifest::read(project)
         .ok()
         .filter(|_| !admitted.is_upcaster && !admitted.has_equality);
     each(&laws.failures, |failure| {
-        let unit_test =
-            language.and_then(|language| render(language, &Equation::of(library, failure)?));
+        let unit_test = manifest.as_ref().and_then(|manifest| {
+            let equation = Equation::of(library, failure)?;
+            render(manifest.language().ok()?, &manifest.world, &equation)
+        });
         FailureView::new(
             failure,
             unit_test,

@@ -16,13 +16,13 @@ pub struct UnitTest {
     /// The file to append the code to, relative to the project. It may not exist yet.
     pub file: &'static str,
     /// The shell command that runs the test in the project's folder.
-    pub command: &'static str,
+    pub command: String,
     /// The test and its helpers.
     pub code: String,
 }
 
 /// The test for an equation. There is none for WebAssembly text, which has no test runner.
-pub fn render(language: Language, equation: &Equation) -> Option<UnitTest> {
+pub fn render(language: Language, world: &str, equation: &Equation) -> Option<UnitTest> {
     let syntax = match language {
         Language::Rust => RUST,
         Language::C => C,
@@ -36,7 +36,7 @@ pub fn render(language: Language, equation: &Equation) -> Option<UnitTest> {
     };
     Some(UnitTest {
         file: syntax.file,
-        command: syntax.command,
+        command: syntax.command.replace("{{world}}", world),
         code: syntax.code(equation),
     })
 }
@@ -128,7 +128,7 @@ const TYPESCRIPT: Syntax = Syntax {
 
 const PYTHON: Syntax = Syntax {
     file: "test_laws.py",
-    command: "rm -rf build/bindings && componentize-py -d wit -w resolver-plugin bindings build/bindings && PYTHONPATH=build/bindings python3 -m unittest test_laws",
+    command: "rm -rf build/bindings && componentize-py -d wit -w {{world}} bindings build/bindings && PYTHONPATH=build/bindings python3 -m unittest test_laws",
     test: include_str!("unit_test/python.txt"),
     sibling: "            Sibling(b$value$, $type$, [$metadata$], $time$, []),",
     entry: "($name$, $value$)",
@@ -300,6 +300,8 @@ mod tests {
             assert!(code.is_ascii() && code.contains("\"$left$\""), "{code}");
             assert!(code.contains("18446744073709551615"), "{code}");
         }
-        assert!(render(Language::Wat, &equation).is_none());
+        assert!(render(Language::Wat, "edits-plugin", &equation).is_none());
+        let python = render(Language::Python, "edits-plugin", &equation).expect("a test");
+        assert!(python.command.contains(" -w edits-plugin "));
     }
 }
