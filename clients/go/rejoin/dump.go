@@ -77,7 +77,7 @@ func RestoreAs[T any](b *Bucket, dump []byte) (*Document[T], error) {
 		return nil, err
 	}
 	d := newDocument[T](b, string(dumped.Key))
-	d.layout, d.base, d.defaults = layout{dumped.Layout}, newBase(dumped.Context, dumped.Stored...), dumped.Defaults
+	d.layout, d.base, d.defaults = newLayout(dumped.Layout), newBase(dumped.Context, dumped.Stored...), dumped.Defaults
 	// The type may have changed since. What it now adds or drops, it does to both sides of the comparison.
 	values, seen, err := readAs[T](dumped.Seen)
 	if err != nil {

@@ -57,7 +57,7 @@ func findOrigins(stored, seen []jsonText, isTouched []bool, l layout) (origins [
 	}
 	for index, origin := range origins {
 		if origin == unpaired && isTouched[index] && found < len(stored) {
-			return nil, false
+			return origins, false
 		}
 	}
 	return origins, true

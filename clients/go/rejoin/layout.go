@@ -5,25 +5,78 @@ package rejoin
 import "encoding/json"
 
 // layout is the decoded JSON of a resolver's extra `fields`. The zero layout is "auto".
-type layout struct{ declared any }
+type layout struct {
+	declared any
+	// The layouts of the document's movable lists, by name.
+	lists map[string]any
+}
+
+func newLayout(declared any) layout {
+	l := layout{declared, map[string]any{}}
+	for _, place := range appendMovables(nil, declared) {
+		if name, _ := place["movable"].(string); place["list"] != nil {
+			l.lists[name] = place["list"]
+		}
+	}
+	return l
+}
 
 // parseLayout takes an empty text, as from a node of 0.5.0, for "auto".
-func parseLayout(text string) (parsed layout) {
-	_ = json.Unmarshal([]byte(text), &parsed.declared)
-	return parsed
+func parseLayout(text string) layout {
+	var declared any
+	_ = json.Unmarshal([]byte(text), &declared)
+	return newLayout(declared)
+}
+
+// appendMovables appends the places that define or use a movable list.
+func appendMovables(places []map[string]any, declared any) []map[string]any {
+	parts, hasParts := declared.(map[string]any)
+	if !hasParts {
+		return places
+	}
+	if parts["movable"] != nil {
+		places = append(places, parts)
+	}
+	for _, name := range []string{"list", "items", "each", "others"} {
+		places = appendMovables(places, parts[name])
+	}
+	fields, _ := parts["fields"].(map[string]any)
+	for _, field := range fields {
+		places = appendMovables(places, field)
+	}
+	return places
+}
+
+// movable is the name that this list shares with all those to which its items can move.
+func (l layout) movable() (name string, isMovable bool) {
+	parts, _ := l.declared.(map[string]any)
+	name, isMovable = parts["movable"].(string)
+	return name, isMovable
+}
+
+// hasMovable says that there is a movable list here or further in.
+func (l layout) hasMovable() bool {
+	return len(l.lists) > 0 && appendMovables(nil, l.declared) != nil
+}
+
+func (l layout) resolved() any {
+	if name, isMovable := l.movable(); isMovable {
+		return l.lists[name]
+	}
+	return l.declared
 }
 
 func (l layout) part(name string) layout {
-	parts, _ := l.declared.(map[string]any)
-	return layout{parts[name]}
+	parts, _ := l.resolved().(map[string]any)
+	return layout{parts[name], l.lists}
 }
 
 func (l layout) field(name string) layout {
 	if each := l.part("each"); each.declared != nil {
 		return each
 	}
-	if named := l.part("fields").part(name); named.declared != nil {
-		return named
+	if fields, _ := l.part("fields").declared.(map[string]any); fields[name] != nil {
+		return layout{fields[name], l.lists}
 	}
 	return l.part("others")
 }
@@ -33,12 +86,12 @@ func (l layout) items() layout {
 }
 
 func (l layout) hasParts() bool {
-	_, isObject := l.declared.(map[string]any)
+	_, isObject := l.resolved().(map[string]any)
 	return isObject
 }
 
 func (l layout) isSet() bool {
-	return l.declared == "set"
+	return l.resolved() == "set"
 }
 
 // isList says that the node merges an array here member by member.

@@ -35,6 +35,11 @@ func (d *doubts) patch(stored, seen, edited jsonText, l layout, path treePath) (
 		return edited, nil
 	case edited.isArray() && (seen.isArray() || seen.isNothing()) && stored.isArray():
 		return d.patchArray(stored.items(), seen.items(), edited.items(), l, path)
+	// Items may have moved into a part that is new.
+	case edited.isObject() && l.hasMovable():
+		return d.patchObject("{}", "{}", edited, l, path)
+	case edited.isArray() && l.hasMovable():
+		return d.patchArray(nil, nil, edited.items(), l, path)
 	}
 	return edited, nil
 }
@@ -129,9 +134,17 @@ func (d *doubts) patchArray(stored, seen, edited []jsonText, l layout, path tree
 			"it is unclear which stored items of %s were changed; save one change at a time, or declare the array with byId", path))
 	}
 	items, places := make([]jsonText, len(edited)), make([]int, len(edited))
+	hasMovable := l.hasMovable()
 	for index, source := range pairs.sources {
 		items[index], places[index] = edited[index], unpaired
 		switch {
+		case source == unpaired && hasMovable:
+			var err error
+			was := d.moves.predecessor(edited[index], l)
+			items[index], err = d.patch(was.stored, was.seen, edited[index], l.items(), path.with(index))
+			if err != nil {
+				return absent, err
+			}
 		case source == unpaired:
 		case origins[source] != unpaired && seen[source] == edited[index]:
 			items[index], places[index] = stored[origins[source]], origins[source]

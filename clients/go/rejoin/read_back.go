@@ -20,11 +20,12 @@ type doubts struct {
 	root    reflect.Type
 	guesses []treePath
 	wrong   map[string]bool
+	moves   moves
 }
 
 // withChanges returns the "to" of a save whose "from" is stored. It fails with UNCLEAR_EDIT.
 func withChanges[T any](stored, seen, edited jsonText, l layout) (jsonText, error) {
-	d := &doubts{root: reflect.TypeFor[T](), wrong: map[string]bool{}}
+	d := &doubts{root: reflect.TypeFor[T](), wrong: map[string]bool{}, moves: moves{document: shownPart{stored, seen}, layout: l}}
 	for {
 		d.guesses = nil
 		to, err := d.patch(stored, seen, edited, l, nil)

@@ -9,7 +9,7 @@ import { text } from "./codec.ts";
 import { RefusedError, RejoinError } from "./errors.ts";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import type { Quorum } from "./gen/rejoin/v1/kv_pb.js";
-import type { Layout } from "./layout.ts";
+import { type Layout, parseLayout } from "./layout.ts";
 import type { Deadline, Nodes } from "./nodes.ts";
 import { NO_SUCH_BUCKET } from "./retry.ts";
 import type { Route } from "./routing.ts";
@@ -67,7 +67,7 @@ export class Descriptions {
         isExact: exact,
         isPerZone: replicasPerZone > 0,
         mergesEdits: described.bucket?.properties?.edits ?? false,
-        layout: described.bucket?.layout ? JSON.parse(described.bucket.layout) : undefined,
+        layout: described.bucket?.layout ? parseLayout(described.bucket.layout) : undefined,
         replicas: replicasPerZone || n,
         w,
         quorum,

@@ -19,7 +19,8 @@ import {
   objectOf,
   partsOf,
 } from "./json-text.ts";
-import { idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
+import { hasMovable, idFieldOf, type Layout, layoutOfField, layoutOfItems } from "./layout.ts";
+import type { FindMoved } from "./moves.ts";
 import { restoreSpellings } from "./numbers.ts";
 import type { MayOmit } from "./omissions.ts";
 import { findOrigins, meaningOf } from "./origins.ts";
@@ -41,6 +42,7 @@ export interface Place {
   /** Missing if the codec leaves nothing out. */
   mayOmit: MayOmit | undefined;
   layout: Layout;
+  findMoved: FindMoved;
   /** The same part in the document's other siblings, whose value the application may have chosen. */
   rivals: Shown[];
   /** The application's objects behind `seen` and `edited`, if it changes them in place. */
@@ -66,12 +68,28 @@ export function patch({ stored, seen }: Shown, edited: string, place: Place): st
     if (isObject(stored)) return patchFields(stored, seen, edited, place);
     if (isEquivalent(seen, edited)) return stored;
     // The codec has filled the object in, and may or may not fill in the fields that are left out.
-    return place.doubts.mayGuess(place.path) ? patchFields(stored, seen, edited, place) : place.keepDigits(edited);
+    return place.doubts.mayGuess(place.path) ? patchFields(stored, seen, edited, place) : patchNew(edited, place);
   }
-  if (seen === undefined) return place.keepDigits(edited);
+  if (seen === undefined) return patchNew(edited, place);
   if (isEquivalent(seen, edited)) return stored;
   if (stored === undefined || !isEquivalent(stored, seen)) place.doubts.changes.push(place.path);
-  return place.keepDigits(edited);
+  return patchNew(edited, place);
+}
+
+/** A part without a predecessor is stored as the codec writes it, except for the items that have moved into it. */
+function patchNew(edited: string, place: Place): string {
+  if (!hasMovable(place.layout)) return place.keepDigits(edited);
+  if (isObject(edited)) return patchFields("{}", "{}", edited, { ...place, rivals: [] }) ?? edited;
+  return isArray(edited) ? patchItems("[]", "[]", edited, place) : place.keepDigits(edited);
+}
+
+/** For an item that is new in its list. Undefined if it has not moved there, and nothing can have moved into it. */
+function patchArrival(item: string, index: number, list: Place): string | undefined {
+  const [moved, layout] = [list.findMoved(item, list.layout), layoutOfItems(list.layout)];
+  if (!moved && !hasMovable(layout)) return undefined;
+  const identities: Place["identities"] = [moved?.identities, list.identities[1]?.parts?.get(index)];
+  const place = { ...list, path: [...list.path, index], identities, layout, rivals: [] };
+  return moved ? patch(moved, item, place) : patchNew(item, place);
 }
 
 /** The part without the members that were seen, if it seems to be gone only because it is empty now. */
@@ -217,7 +235,7 @@ function patchItems(storedArray: string, seenArray: string, editedArray: string,
       if (!isEquivalent(shown.seen as string, item)) throw unclearEdit(place);
     } else {
       // An item that the codec filled in is stored once its array changes, because the codec may not add it again.
-      waiting += `${added.get(index) ?? place.keepDigits(item)},`;
+      waiting += `${patchArrival(item, index, place) ?? added.get(index) ?? place.keepDigits(item)},`;
       isChanged ||= partner >= 0 && !isEquivalent(shown.seen as string, item);
     }
   }

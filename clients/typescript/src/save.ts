@@ -8,6 +8,7 @@ import { findDefaults } from "./defaults.ts";
 import { RefusedError } from "./errors.ts";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import type { Layout } from "./layout.ts";
+import { movesIn } from "./moves.ts";
 import { Digits, hasLongInteger } from "./numbers.ts";
 import { omissionsIn } from "./omissions.ts";
 import { Splitter } from "./parts.ts";
@@ -104,8 +105,9 @@ export class Base {
       if (!digits && ![...new Set([start, seen, edited])].every(isJson)) return edited;
       const rivals = others.map((other) => ({ stored: other.trim(), seen: show(other).trim() }));
       const shown = { stored: start.trim(), seen: seen.trim() };
+      const findMoved = movesIn({ ...shown, identities: root.identities[0] }, root.layout, root.splitter);
       const write = (doubts: Doubts) =>
-        patch(shown, edited.trim(), { ...root, path: [], rivals, keepDigits, doubts, mayOmit }) ?? start;
+        patch(shown, edited.trim(), { ...root, path: [], rivals, keepDigits, doubts, mayOmit, findMoved }) ?? start;
       return readBack(write, edited, show);
     };
     if (stored === undefined) {

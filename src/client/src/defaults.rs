@@ -97,7 +97,7 @@ fn note_defaults(documents: [&Value; 3], at: &Place, entries: &mut BTreeSet<Stri
 
 /// The default of a list or a map, unless it is empty. A member that is not saved but still read was not removed.
 fn members(trial: &Value, saved: &Value, read: Option<&Value>, layout: &Layout) -> Option<Value> {
-    match (trial, saved, layout) {
+    match (trial, saved, layout.unmovable()) {
         (Value::Array(items), Value::Array(_), Layout::Set | Layout::Keyed(..)) => {
             (!items.is_empty()).then(|| trial.clone())
         }
@@ -113,7 +113,7 @@ fn members(trial: &Value, saved: &Value, read: Option<&Value>, layout: &Layout) 
 
 impl<'l> Candidates<'l> {
     fn outline(&mut self, from: Option<&str>, to: &str, at: &Place<'l>) -> Option<Value> {
-        match (at.layout, from) {
+        match (at.layout.unmovable(), from) {
             _ if from == Some(to) => shortened(to),
             _ if to.starts_with('{') => self.outline_fields(from, to, at),
             (Layout::Keyed(id, _), _) if to.starts_with('[') => {

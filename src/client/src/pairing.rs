@@ -49,7 +49,7 @@ pub fn predecessors(seen: &[&str], edited: &[&str], layout: &Layout) -> Predeces
     let mut of_edited = equal_items(seen, edited);
     let mut may_hide_change = false;
     let mut doubtful = Vec::new();
-    match layout {
+    match layout.unmovable() {
         Layout::Keyed(id, _) => {
             let id_of = |item| fields(item)?.get(&**id).copied();
             pair_by(&mut of_edited, seen, edited, id_of);

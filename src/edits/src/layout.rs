@@ -131,7 +131,7 @@ impl Layout {
     }
 
     /// The list itself, if this is a movable one.
-    pub(crate) fn unmovable(&self) -> &Self {
+    pub fn unmovable(&self) -> &Self {
         match self {
             Self::Movable(movable) => movable.list(),
             _ => self,
@@ -196,7 +196,8 @@ impl Layout {
         self.has(|part| *part == Self::Whole)
     }
 
-    pub(crate) fn has_movable(&self) -> bool {
+    /// Whether there is a movable list here or further in.
+    pub fn has_movable(&self) -> bool {
         self.has(|part| matches!(part, Self::Movable(_)))
     }
 
@@ -330,6 +331,11 @@ impl Layout {
 }
 
 impl MovableList {
+    /// The same at all places between which its members can move.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     pub fn list(&self) -> &Layout {
         let MovableLevel { sources, lists } = &*self.level;
         let lists = lists.get_or_init(|| {

@@ -26,7 +26,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         validator_level: String::new(),
         layout: properties
             .layout()
-            .map(|layout| layout.unrolled().to_string())
+            .map(ToString::to_string)
             .unwrap_or_default(),
         ordered_rule: properties.ordered_rule().unwrap_or_default().to_owned(),
         uses_write_tokens: false,

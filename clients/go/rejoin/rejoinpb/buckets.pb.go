@@ -1698,7 +1698,7 @@ type Bucket struct {
 	// The resolver is one for which `edits` must be set. Set by `Describe` and `List`.
 	NeedsEditsChoice bool `protobuf:"varint,28,opt,name=needs_edits_choice,json=needsEditsChoice,proto3" json:"needs_edits_choice,omitempty"`
 	// In a bucket that merges edits: how its documents are split, as JSON in the form of a resolver's extra `fields`. Otherwise empty.
-	// Movable lists appear as plain ones, and a tree down to eight levels.
+	// A movable list is `{"movable": NAME, "list": LAYOUT}` at one place, and `{"movable": NAME}` at all others.
 	Layout string `protobuf:"bytes,29,opt,name=layout,proto3" json:"layout,omitempty"`
 	// Something in the bucket's rule that makes each save a three-way merge which needs a majority, such as `sum`. Otherwise empty.
 	OrderedRule   string `protobuf:"bytes,30,opt,name=ordered_rule,json=orderedRule,proto3" json:"ordered_rule,omitempty"`

@@ -10,7 +10,7 @@ from __future__ import annotations
 import functools
 import json
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 
@@ -52,8 +52,11 @@ class Patch:
     """The stored parts that were removed or overwritten."""
     _added: list[Json] = field(default_factory=list)
     """The parts that are stored as the type writes them."""
+    _movable_items: Callable[[], dict[Hashable, tuple[Json, Json]]] = dict
+    """The document's, as stored and as seen, by the name of their list and their id."""
 
     def document(self, stored: Json, seen: Json, edited: Json, layout: Layout) -> Json:
+        self._movable_items = functools.cache(lambda: dict(_movable_items(stored, seen, layout)))
         tree = self.value(stored, seen, edited, layout)
         return with_moved_digits(with_copied_digits(tree, seen, edited, self._added), self._dropped)
 
@@ -92,6 +95,14 @@ class Patch:
         if seen == written and _key(seen) == _key(written):
             return stored
         self._dropped.append(stored)
+        return self._new(edited, written, layout, path)
+
+    def _new(self, edited: Json, written: Json, layout: Layout, path: Path) -> Json:
+        """A part without a predecessor is stored as the type writes it, except for items that have moved into it."""
+        if isinstance(edited, dict) and layout.has_movable:
+            return self._object({}, {}, edited, layout, path)
+        if isinstance(edited, list | tuple) and layout.has_movable:
+            return self._array([], [], edited, layout, path)
         self._added.append(written)
         return written
 
@@ -210,14 +221,18 @@ class Patch:
 
         self._dropped += map(stored_at, pairing.old_left)
 
+        item_layout = layout.items
+
         def item(index: int) -> Json:
             if index not in sources:
-                self._added.append(written := plain(edited[index]))
-                return written
+                item_id = None if layout.movable is None else _id(edited[index], layout)
+                if item_id is not None and (moved := self._movable_items().get((layout.movable, item_id))):
+                    return self.value(*moved, edited[index], item_layout, (*path, index))
+                return self._new(edited[index], plain(edited[index]), item_layout, (*path, index))
             if index in untouched:
                 return stored_at(sources[index])
             return self.value(
-                stored_at(sources[index]), seen[sources[index]], edited[index], layout.items, (*path, index)
+                stored_at(sources[index]), seen[sources[index]], edited[index], item_layout, (*path, index)
             )
 
         # What takes the place of each stored item that is affected, and what is inserted before it.
@@ -248,6 +263,19 @@ class Patch:
             result += replaced.get(place, stored[place : place + 1])
             start = place + 1
         return result + stored[start:]
+
+
+def _movable_items(stored: Json, seen: Json, layout: Layout) -> Iterator[tuple[Hashable, tuple[Json, Json]]]:
+    if isinstance(stored, dict) and isinstance(seen, dict) and layout.has_movable:
+        for name in stored:
+            yield from _movable_items(stored[name], seen.get(name), layout.field(name))
+    elif isinstance(stored, list) and isinstance(seen, list) and layout.id_field is not None and layout.has_movable:
+        in_place = {index: index for index in range(len(seen))}
+        origins = in_place if is_in_place(stored, seen) else find_origins(stored, seen, layout.id_field)
+        for index, origin in origins.items():
+            if layout.movable is not None:
+                yield (layout.movable, _id(seen[index], layout)), (stored[origin], seen[index])
+            yield from _movable_items(stored[origin], seen[index], layout.items)
 
 
 def _is_unchanged(names: Sequence[str], seen: Json, edited: Json, shown: Json) -> bool:

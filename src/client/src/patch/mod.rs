@@ -5,7 +5,10 @@
 //!
 //! Invariant: where `seen` and `edited` are equal, the result has what is stored.
 
+mod moves;
+
 use crate::pairing::{Fields, Origins, fields, items, origins, predecessors};
+use moves::Moves;
 use rejoin_edits::Layout;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -38,16 +41,22 @@ impl Patch {
         }
     }
 
-    pub fn apply<'a>(
+    pub fn apply<'a>(&mut self, texts: [&'a str; 3], layout: &Layout) -> Patched<'a> {
+        let [stored, seen, _] = texts;
+        self.apply_to_part(texts, layout, &Moves::new([stored, seen], layout))
+    }
+
+    fn apply_to_part<'a>(
         &mut self,
         [stored, seen, edited]: [&'a str; 3],
         layout: &Layout,
+        moves: &Moves<'a, '_>,
     ) -> Patched<'a> {
         if seen == edited {
             return Ok(stored.into());
         }
-        // Inside an object, the type may have left out one that has become empty.
-        if stored == seen && !seen.starts_with('{') {
+        // Inside an object, the type may have left out one that has become empty. An item that has moved here may have hidden fields.
+        if stored == seen && !seen.starts_with('{') && !layout.has_movable() {
             return Ok(edited.into());
         }
         // The type may have filled in an object that is not stored.
@@ -62,9 +71,27 @@ impl Patch {
         if let [Some(stored), Some(seen), Some(edited)] =
             [stored_fields, seen_fields, fields(edited)]
         {
-            self.apply_to_fields(stored, &seen, edited, layout)
+            self.apply_to_fields(stored, &seen, edited, layout, moves)
         } else if let [Some(stored), Some(seen), Some(edited)] = [stored, seen, edited].map(items) {
-            self.apply_to_items(&stored, &seen, &edited, layout)
+            self.apply_to_items(&stored, &seen, &edited, layout, moves)
+        } else {
+            self.apply_to_new(edited, layout, moves)
+        }
+    }
+
+    /// A part without a predecessor is stored as the type writes it, except for the items that have moved into it.
+    fn apply_to_new<'a>(
+        &mut self,
+        edited: &'a str,
+        layout: &Layout,
+        moves: &Moves<'a, '_>,
+    ) -> Patched<'a> {
+        if !layout.has_movable() {
+            Ok(edited.into())
+        } else if let Some(edited) = fields(edited) {
+            self.apply_to_fields(Fields::new(), &Fields::new(), edited, layout, moves)
+        } else if let Some(edited) = items(edited) {
+            self.apply_to_items(&[], &[], &edited, layout, moves)
         } else {
             Ok(edited.into())
         }
@@ -83,10 +110,11 @@ impl Patch {
         name: &str,
         texts: [&'a str; 3],
         layout: &Layout,
+        moves: &Moves<'a, '_>,
     ) -> Patched<'a> {
         let length = self.path.len();
         self.path += &step(name);
-        let patched = self.apply(texts, layout.child(name));
+        let patched = self.apply_to_part(texts, layout.child(name), moves);
         self.path.truncate(length);
         patched
     }
@@ -97,6 +125,7 @@ impl Patch {
         seen: &Fields<'a>,
         mut edited: Fields<'a>,
         layout: &Layout,
+        moves: &Moves<'a, '_>,
     ) -> Patched<'a> {
         let mut changed = Vec::new();
         for (name, &was) in seen {
@@ -118,7 +147,7 @@ impl Patch {
             let text = match (stored.remove(&stored_name), now) {
                 (None, Some(now)) if now == was => now.into(),
                 (old, Some(now)) => {
-                    self.apply_within(name, [old.unwrap_or("null"), was, now], layout)?
+                    self.apply_within(name, [old.unwrap_or("null"), was, now], layout, moves)?
                 }
                 // The type may leave out an object that it finds empty, although other writers have, or will have, fields in it.
                 (Some(old), None)
@@ -126,13 +155,17 @@ impl Patch {
                         && stored_name == *name
                         && self.may_guess(&step(name)) =>
                 {
-                    self.apply_within(name, [old, was, "{}"], layout)?
+                    self.apply_within(name, [old, was, "{}"], layout, moves)?
                 }
                 (_, None) => continue,
             };
             changed.push((stored_name, text));
         }
-        stored.extend(edited);
+        for (name, now) in edited {
+            stored.remove(&name);
+            let text = self.apply_within(&name, ["null", "null", now], layout, moves)?;
+            changed.push((name, text));
+        }
         changed.extend(stored.into_iter().map(|(name, text)| (name, text.into())));
         changed.sort_unstable();
         let members = changed
@@ -147,6 +180,7 @@ impl Patch {
         seen: &[&'a str],
         edited: &[&'a str],
         layout: &Layout,
+        moves: &Moves<'a, '_>,
     ) -> Patched<'a> {
         let predecessors = predecessors(seen, edited, layout);
         let touched = predecessors.touched(seen, edited);
@@ -171,8 +205,14 @@ impl Patch {
                     let texts = [original(old), seen[old], item];
                     result.push((
                         of_seen[old],
-                        self.apply_within(&index.to_string(), texts, layout)?,
+                        self.apply_within(&index.to_string(), texts, layout, moves)?,
                     ));
+                }
+                None if layout.has_movable() => {
+                    let [stored, seen] = moves.predecessor(item, layout).unwrap_or(["null"; 2]);
+                    let texts = [stored, seen, *item];
+                    let text = self.apply_within(&index.to_string(), texts, layout, moves)?;
+                    result.push((None, text));
                 }
                 None => result.push((None, (*item).into())),
             }

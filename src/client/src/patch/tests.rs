@@ -152,3 +152,34 @@ fn items_that_move_and_change_keep_their_own_hidden_fields() {
         r#"[{"a":2,"d":1,"x":2},{"a":1,"d":1,"x":1}]"#
     );
 }
+
+/// All clients share this table. The type lacks `hours`.
+#[test]
+fn hidden_fields_follow_an_item_within_its_movable_lists() {
+    fn without_hours(value: &Value) -> Value {
+        match value {
+            Value::Object(fields) => fields
+                .iter()
+                .filter(|(name, _)| *name != "hours")
+                .map(|(name, field)| (name.clone(), without_hours(field)))
+                .collect(),
+            Value::Array(items) => items.iter().map(without_hours).collect(),
+            other => other.clone(),
+        }
+    }
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../clients/conformance/moves.json"
+    );
+    let table: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let layout = Layout::parse(table["layout"].to_string().as_bytes()).unwrap();
+    for case in table["cases"].as_array().unwrap() {
+        let seen = without_hours(&case["stored"]);
+        let texts = [&case["stored"], &seen, &case["edited"]].map(Value::to_string);
+        let saved = Patch::default()
+            .apply(texts.each_ref().map(String::as_str), &layout)
+            .unwrap();
+        let saved: Value = serde_json::from_str(&saved).unwrap();
+        assert_eq!(saved, case["saved"], "{}", case["name"]);
+    }
+}

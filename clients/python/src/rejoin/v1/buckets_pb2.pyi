@@ -977,7 +977,7 @@ class Bucket(_message.Message):
     """The resolver is one for which `edits` must be set. Set by `Describe` and `List`."""
     layout: _builtins.str
     """In a bucket that merges edits: how its documents are split, as JSON in the form of a resolver's extra `fields`. Otherwise empty.
-    Movable lists appear as plain ones, and a tree down to eight levels.
+    A movable list is `{"movable": NAME, "list": LAYOUT}` at one place, and `{"movable": NAME}` at all others.
     """
     ordered_rule: _builtins.str
     """Something in the bucket's rule that makes each save a three-way merge which needs a majority, such as `sum`. Otherwise empty."""

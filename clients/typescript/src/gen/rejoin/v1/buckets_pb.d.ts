@@ -973,7 +973,7 @@ export declare type Bucket = Message<"rejoin.v1.Bucket"> & {
 
   /**
    * In a bucket that merges edits: how its documents are split, as JSON in the form of a resolver's extra `fields`. Otherwise empty.
-   * Movable lists appear as plain ones, and a tree down to eight levels.
+   * A movable list is `{"movable": NAME, "list": LAYOUT}` at one place, and `{"movable": NAME}` at all others.
    *
    * @generated from field: string layout = 29;
    */
