@@ -6,10 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-/// How much of a tree clients are told about.
-const UNROLLED_LEVELS_MAX: usize = 8;
-const UNROLLED_PARTS_MAX: usize = 4_096;
-
 /// The layout of one value. A value of another kind than its layout expects is a single value.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Layout {
@@ -91,29 +87,6 @@ impl Layout {
                 (fields.values().chain([&**others])).find_map(Self::ordered_rule)
             }
             _ => None,
-        }
-    }
-
-    /// The same with plain lists for the movable ones, which is all that a client needs to tell items apart.
-    pub fn unrolled(&self) -> Self {
-        let mut parts = 0;
-        let mut deepest = self.unroll(0, &mut parts);
-        for levels in (1..=UNROLLED_LEVELS_MAX).take_while(|_| self.has_movable()) {
-            let deeper = self.unroll(levels, &mut parts);
-            if parts > UNROLLED_PARTS_MAX {
-                break;
-            }
-            deepest = deeper;
-        }
-        deepest
-    }
-
-    fn unroll(&self, levels: usize, parts: &mut usize) -> Self {
-        *parts += 1;
-        match self {
-            Self::Movable(_) if levels == 0 || *parts > UNROLLED_PARTS_MAX => Self::Auto,
-            Self::Movable(movable) => movable.list().unroll(levels - 1, parts),
-            _ => self.map_children(|child| child.unroll(levels, parts)),
         }
     }
 

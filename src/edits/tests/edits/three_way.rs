@@ -305,7 +305,7 @@ fn ordinary_saves_join_again_after_the_rule_is_gone() {
         r#"{"todo":[],"done":[{"id":1,"n":1}]}"#,
     )
     .unwrap();
-    key.layout = key.layout.unrolled();
+    key.layout = Layout::parse(br#"{"others": {"by": "id"}, "fields": {}}"#).unwrap();
     let mut other = Replica {
         actor: rejoin_edits::SaveActor(2, 1),
         ..key.clone()
@@ -327,7 +327,12 @@ fn movable_layouts_are_checked_and_read_back() {
         Ok(layout.clone())
     );
     assert_eq!(layout.changed_path(&layout), None);
-    assert_eq!(layout.unrolled().lists().len(), 17);
+    assert!(
+        layout
+            .lists()
+            .iter()
+            .eq(["/done", "/tags", "/todo", "/todo/*/in"])
+    );
     for malformed in [
         r#"{"movable":"m"}"#,
         r#"{"movable":"m","list":"sum"}"#,

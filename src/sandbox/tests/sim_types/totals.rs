@@ -19,7 +19,7 @@ use rejoin_core::names::ClientId;
 use rejoin_edits::Layout;
 use rejoin_sim::clocks::WALL_MS;
 use rejoin_sim::service::{NODES, Outcome, SKEW_MS, TIMEOUT_MS, is_unknown};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::LazyLock;
 
 const SEEDS_DEFAULT: u64 = 150;
@@ -124,8 +124,11 @@ fn play(setting: &Setting, moves: &[Move]) -> Result<usize, (Miscount, String)> 
     let mut bucket = shipped(Plugin::Resolver).bucket(&combination, 2);
     bucket.has_built_in_resolver = false;
     bucket.policy = Policy::Resolver(SCRIPT.binding.clone());
-    let unordered = SCRIPT.layout().unrolled().to_string();
-    let unordered = (unordered.replace("sum", "single")).replace("text", "single");
+    let tasks = (0..8).fold(
+        json!("auto"),
+        |steps, _| json!({"by": "id", "items": {"fields": {"steps": steps}}}),
+    );
+    let unordered = json!({"fields": {"journal": "set", "inside": tasks}}).to_string();
     bucket.kind = BucketKind::Edits(
         Layout::parse(unordered.as_bytes())
             .expect("a layout")
