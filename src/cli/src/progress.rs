@@ -66,7 +66,7 @@ impl ProgressLine {
     pub fn show_share(&mut self, what: &str, done: u64, total: u64) {
         let total = total.max(done);
         if let ProgressTarget::Terminal(bar) = &self.target {
-            let style = ProgressStyle::with_template("{bar:30} {elapsed:>3} {wide_msg}");
+            let style = ProgressStyle::with_template("{bar:20} {elapsed:>3} {wide_msg}");
             bar.set_style(style.expect("the template is valid"));
             bar.set_length(total);
             bar.set_position(done);

@@ -173,6 +173,35 @@ async fn old_and_new_applications_write_together_and_a_command_upgrades_the_rest
 }
 
 #[tokio::test]
+async fn sums_need_no_plugin_but_finish_does() {
+    let harness = Harness::of(1).await;
+    for (name, script, status) in [("counting", COUNTING, 200), ("load", LOAD, 503)] {
+        push(&harness, &format!("{name}.js"), script).await;
+        harness
+            .edit(&format!(
+                "bucket create {name} --n 1 --edits --resolver {name}"
+            ))
+            .await;
+        let key = List::new(&harness, 0, name);
+        let start = key.create(json!({"n": 1, "parcels": []})).await;
+        harness.edit(&format!("plugin pause {name}")).await;
+        for _ in 0..2 {
+            assert_eq!(
+                key.try_save(&start, with(&start, "/n", json!(2)))
+                    .await
+                    .status,
+                status
+            );
+        }
+        assert_eq!(
+            key.get().await.value["n"],
+            if status == 200 { 3 } else { 1 }
+        );
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
 async fn cases_play_saves_and_a_finish_that_never_ends_is_refused() {
     let harness = Harness::of(1).await;
     let case = |expected: &str| {
