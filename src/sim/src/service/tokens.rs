@@ -69,7 +69,11 @@ impl Service {
             return None;
         }
         let mut write = self.repeated.remove(&client)?;
-        let mut stored = write.outcomes.iter().flatten();
+        // One attempt can find an earlier call's receipt, which has been dropped by the time of the other.
+        let is_forgotten = |outcome: &Attempted| matches!(outcome, Err(PutError::Final(error)) if matches!(**error, PutError::Rejected { kind: Rejection::RequestIdForgotten, .. }));
+        let may_replay = write.outcomes.iter().any(is_forgotten);
+        let replies = write.outcomes.iter().flatten();
+        let mut stored = replies.filter(|reply| !(reply.is_replayed && may_replay));
         let is_spent = |outcome: &Attempted| matches!(outcome, Err(PutError::Final(_)));
         assert!(
             stored.next().is_none() || !write.outcomes.iter().any(is_spent),
