@@ -143,7 +143,14 @@ impl Ledger {
             words: FIRST_WORDS.split(' ').map(str::to_owned).collect(),
             ..Meant::default()
         };
+        let mut is_upgraded = false;
         for number in journal(plan) {
+            // What `upgrade` makes has no history, so all who knew a task of that id know the one outside.
+            if number >= self.unruled && !std::mem::replace(&mut is_upgraded, true) {
+                for id in meant.within("outside") {
+                    (meant.tasks.entry(id)).and_modify(|task| task.lives.extend(0..self.unruled));
+                }
+            }
             let (deed, lives, _) = &self.saves[number];
             meant.apply(number, deed, lives);
             if let Deed::Move { id, .. } = deed

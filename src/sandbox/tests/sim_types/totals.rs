@@ -14,6 +14,7 @@ use rejoin_core::bucket::{BucketKind, DocumentHooks, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, WriteKind};
+use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::ClientId;
 use rejoin_edits::Layout;
@@ -271,7 +272,12 @@ impl Session {
             let fate = &mut self.ledger.saves[open.number].2;
             match outcome {
                 Ok(reply) => {
-                    *fate = SaveFate::Stored;
+                    // Before the rule is bound, nodes that lack the document take a save with this warning. Only their merge log may keep it.
+                    let is_waiting =
+                        |it: &Warning| it.to_string().contains("whether the document exists");
+                    if is_bound || !reply.warnings.iter().any(is_waiting) {
+                        *fate = SaveFate::Stored;
+                    }
                     if loses_reply {
                         self.open[who] = Some(open);
                         continue;
