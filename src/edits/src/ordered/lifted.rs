@@ -44,6 +44,14 @@ struct ItemWalk<'i, 'l, 'a> {
     path: Vec<Name<'a>>,
 }
 
+impl<'a> LiftedItem<'_, 'a> {
+    /// The paths from the innermost movable item around it down to its list.
+    pub fn containers(&self) -> impl Iterator<Item = &[Name<'a>]> {
+        let owner = self.path.len() - self.place.steps.len();
+        (owner..=self.path.len()).map(|length| &self.path[..length])
+    }
+}
+
 impl<'l, 'a> Lifted<'l, 'a> {
     pub fn new(document: &Json<'a>, layout: &'l Layout) -> Result<Self, DocumentError> {
         let mut items = LiftedItems::new();

@@ -21,12 +21,9 @@ use lifted::{Lifted, LiftedItem, LiftedItems, clash, path_text, too_deep};
 use rejoin_json::{DEPTH_MAX, Json};
 use restamp::{ItemNodes, Restamp, take_items};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+pub use three_way::MergeScratch;
 use three_way::ThreeWay;
-
-/// Holds the numbers and texts that a merge makes, which its result borrows.
-#[derive(Debug, Default)]
-pub struct MergeScratch(bumpalo::Bump);
 
 /// What a writer did. All documents are in the current format.
 #[derive(Debug, Clone, Copy)]
@@ -84,6 +81,7 @@ pub fn save<'a>(
                 prefers_stored,
                 has_open_field: false,
                 path: Vec::new(),
+                voided: BTreeSet::new(),
                 saved: Saved::default(),
                 losses: Losses::default(),
             };
@@ -173,17 +171,24 @@ fn merge_documents<'l, 'a>(
         return Ok(merged.root);
     }
     let mut kept_by_both = Vec::new();
-    for (key, item) in new
-        .iter()
-        .chain(old.iter().filter(|(key, _)| !new.contains_key(key)))
-    {
-        let [stored, from, to] = [&old, &start, &new].map(|items| items.get(key));
+    let mut outer_first = Vec::from_iter(&new);
+    outer_first.sort_by_key(|(_, item)| item.path.len());
+    outer_first.extend(old.iter().filter(|(key, _)| !new.contains_key(key)));
+    for (key, item) in outer_first {
+        let [stored, from, mut to] = [&old, &start, &new].map(|items| items.get(key));
+        merge.path = [&item.path[..], std::slice::from_ref(&key.1)].concat();
+        // An item that was added to something removed must not add to another of its id.
+        if let [Some(_), None, Some(added)] = [stored, from, to]
+            && added.containers().any(|path| merge.voided.contains(path))
+        {
+            merge.void(Some(&added.value));
+            to = None;
+        }
         let sides = [stored, from, to].map(|item| item.map(|item| &item.value));
         let mut missing = FieldNode::default();
         let node = nodes.get_mut(key).unwrap_or(&mut missing);
         let is_live = from.is_none() || (stored.is_some() && merge.knows(node));
         let has_moved = to.is_some_and(|to| from.is_none_or(|from| from.place != to.place));
-        merge.path = [&item.path[..], std::slice::from_ref(&key.1)].concat();
         if claims_all && to.is_some() {
             merge.claim_all(node, &item.value, item.layout);
         }

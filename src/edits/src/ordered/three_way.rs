@@ -6,7 +6,7 @@
 
 use super::lifted::{clash, path_text};
 use super::restamp::new_stamp;
-use super::{MergeScratch, sum, text};
+use super::{sum, text};
 use crate::cautions::{Caution, CautionKind};
 use crate::difference::DocumentError;
 use crate::layout::Layout;
@@ -17,10 +17,14 @@ use crate::saved::Saved;
 use crate::seen::{SaveDot, SeenSaves};
 use crate::split::{Members, Name, Split};
 use rejoin_json::{Json, unquote, write_string};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// More than a warning names, because `finish` may yet recompute some of them.
 const PATHS_NOTED_MAX: usize = 100;
+
+/// Holds the numbers and texts that a merge makes, which its result borrows.
+#[derive(Debug, Default)]
+pub struct MergeScratch(bumpalo::Bump);
 
 /// The stored value, `from` and `to`.
 pub type Sides<'j, 'a> = [Option<&'j Json<'a>>; 3];
@@ -38,6 +42,8 @@ pub struct ThreeWay<'m, 'a> {
     pub prefers_stored: bool,
     pub has_open_field: bool,
     pub path: Vec<Name<'a>>,
+    /// The paths at which the writer's changes have no effect.
+    pub voided: BTreeSet<Vec<Name<'a>>>,
     pub saved: Saved,
     pub losses: Losses,
 }
@@ -297,6 +303,7 @@ impl<'a> ThreeWay<'_, 'a> {
 
     /// Notes that the writer's change here has no effect.
     pub fn void(&mut self, to: Option<&Json>) {
+        self.voided.insert(self.path.clone());
         if self.saved.voided.len() < PATHS_NOTED_MAX {
             self.saved.voided.push(path_text(&self.path));
         }

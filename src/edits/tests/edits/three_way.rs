@@ -245,6 +245,17 @@ fn changes_to_a_namesake_are_voided() {
 }
 
 #[test]
+fn item_added_to_a_namesake_does_not_add_to_one_that_is_there() {
+    let (mut key, mut stale) = created(r#"{"todo":[{"id":9,"in":[]}]}"#);
+    let mut other = stale.clone();
+    let anew = r#"{"todo":[{"id":9,"in":[{"id":2,"n":1}]}]}"#;
+    save(&mut key, &mut other, r#"{"todo":[]}"#).unwrap();
+    save(&mut key, &mut other, anew).unwrap();
+    save(&mut key, &mut stale, anew).unwrap();
+    assert_eq!(key.read().documents, [anew]);
+}
+
+#[test]
 fn starting_balance_counts_once_and_a_creator_can_go_on() {
     let defaults = Base {
         documents: vec![r#"{"n":50,"tags":["new"]}"#.to_owned()],
@@ -316,6 +327,21 @@ fn ordinary_saves_join_again_after_the_rule_is_gone() {
     assert_eq!(
         key.read().documents,
         [r#"{"todo":[{"id":2}],"done":[{"id":1,"n":7}]}"#]
+    );
+}
+
+#[test]
+fn stamps_with_a_lineage_keep_their_bytes() {
+    const STORED: &str = "02318bd2f0eddaa9f8c023f2cd99cdbb82eccdc301010101020201c0e9e985e36801c0a9070011010500010500011101090001090202696401110105000105000107";
+    let (mut key, mut base) = created(r#"{"todo":[{"id":1}]}"#);
+    save(&mut key, &mut base, r#"{"done":[{"id":1}]}"#).unwrap();
+    let hex = String::from_iter(key.stored.stamps.iter().map(|it| format!("{it:02x}")));
+    assert_eq!(hex, STORED);
+    assert!(
+        rejoin_edits::Summary::read(&key.stored.stamps)
+            .unwrap()
+            .lineage
+            .is_some()
     );
 }
 
