@@ -90,7 +90,8 @@ impl<'a> Reader<'a> {
             0 => Some(None),
             _ => self.number().map(Some),
         };
-        let (rule, fingerprint) = (number_if(HAS_RULE)?, number_if(HAS_FINGERPRINT)?);
+        let rule = number_if(HAS_RULE)?;
+        let fingerprint = number_if(HAS_FINGERPRINT)?;
         let header = StampsHeader {
             is_renewed: format == FORMAT,
             rule,

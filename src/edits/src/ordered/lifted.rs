@@ -83,7 +83,8 @@ impl<'i, 'l, 'a> ItemWalk<'i, 'l, 'a> {
             let why = "has items that its rule cannot tell apart";
             return Err(clash(&self.path, why));
         };
-        let (place, path) = (Rc::new(self.place.clone()), Rc::from(&self.path[..]));
+        let place = Rc::new(self.place.clone());
+        let path = Rc::from(&self.path[..]);
         let mut ids = Vec::with_capacity(members.len());
         for (name, member) in members {
             let inner = layout.child(&name);

@@ -98,11 +98,10 @@ pub fn save<'a>(
         (merged, saved) = (result, notes);
     }
     saved.cautions.extend(repeats);
-    let inherits = false;
     Restamp {
         stamp,
         items,
-        inherits,
+        inherits: false,
     }
     .run(root, &merged, layout);
     Ok((saved, rival))
@@ -115,11 +114,11 @@ pub fn amend<'a>(
     layout: &Layout,
 ) -> Result<(), DocumentError> {
     let result = fitted(result, layout)?;
-    let (items, inherits) = (take_items(root, layout), false);
+    let items = take_items(root, layout);
     Restamp {
         stamp,
         items,
-        inherits,
+        inherits: false,
     }
     .run(root, &result, layout);
     Ok(())

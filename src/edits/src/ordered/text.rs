@@ -54,7 +54,8 @@ fn combine<'p>(
     let (mut merged, mut next) = (Vec::new(), 0);
     let mut changed_until = 0;
     for group in all.chunk_by(|one, other| one.old == other.old) {
-        let (first, last) = (&group[0], &group[group.len() - 1]);
+        let first = &group[0];
+        let last = &group[group.len() - 1];
         let is_shared = group.len() > 1 && first.new == last.new;
         if !is_shared
             && group
@@ -139,7 +140,8 @@ fn replacements<'p>(old: &[&'p str], new: &'p [&'p str]) -> Vec<Replacement<'p>>
     let head = old.iter().zip(new).take_while(is_same).count();
     let backwards = old[head..].iter().rev().zip(new[head..].iter().rev());
     let tail = backwards.take_while(is_same).count();
-    let (old, new) = (&old[head..old.len() - tail], &new[head..new.len() - tail]);
+    let old = &old[head..old.len() - tail];
+    let new = &new[head..new.len() - tail];
     let replacement = |before: Range<usize>, after: Range<usize>| Replacement {
         old: head + before.start..head + before.end,
         new: &new[after],
@@ -162,7 +164,8 @@ fn replacements<'p>(old: &[&'p str], new: &'p [&'p str]) -> Vec<Replacement<'p>>
 
 /// Splits a run of changed lines at those that resemble exactly one line of the other text. A text of one line needs no likeness.
 fn with_edits_apart<'p>(change: Replacement<'p>, from: &[&str]) -> Vec<Replacement<'p>> {
-    let (old, new) = (&from[change.old.clone()], change.new);
+    let old = &from[change.old.clone()];
+    let new = change.new;
     if old.is_empty() || old.len().max(new.len()) > PAIRED_LINES_MAX {
         return vec![change];
     }

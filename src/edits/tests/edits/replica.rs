@@ -149,7 +149,8 @@ impl Replica {
     ) -> Result<Saved, DocumentError> {
         self.now_ms += 60_000;
         let stored = self.stored.value.as_deref().map(&upgrade);
-        let (from, new) = (base.documents.first().map(|it| upgrade(it)), upgrade(to));
+        let from = base.documents.first().map(|it| upgrade(it));
+        let new = upgrade(to);
         let sides = stored
             .iter()
             .zip(&from)

@@ -20,7 +20,8 @@ impl Caller<'_> {
         save: &UnfinishedSave,
     ) -> Result<CallReport, &'static str> {
         let resolve = self.plugin.resolve.as_ref().ok_or("resolver")?;
-        let (key, params) = (&question.key.bytes()[..], &question.binding.params[..]);
+        let key = &question.key.bytes()[..];
+        let params = &question.binding.params[..];
         let budget = self.granted(question, SAVE_BASE_BYTES_MAX);
         let ran = self.run(&budget, async |store, instance| {
             if let Some(finish) = &self.plugin.finish {
