@@ -17,6 +17,8 @@ use std::rc::Rc;
 pub struct Deferral {
     pub at_ms: u64,
     pub seen: SeenSaves,
+    /// The writer's whole document, if the replica had none to apply the save to.
+    pub own: Option<Rc<str>>,
 }
 
 /// One save on its way down the document.

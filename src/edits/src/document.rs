@@ -168,6 +168,7 @@ impl<'a> Document<'a> {
         self.deferred.retain(|dot, mine| match theirs.remove(dot) {
             Some(same) => {
                 mine.seen.restrict_to(&same.seen);
+                mine.own.take_if(|_| same.own.is_none());
                 true
             }
             None => !their_clock.covers(*dot),
@@ -230,6 +231,7 @@ impl<'a> Document<'a> {
                 Deferral {
                     at_ms,
                     seen: seen.clone(),
+                    own: None,
                 },
             );
             self.carry_out(dot..=dot, is_ordered.then_some(layout));
@@ -331,6 +333,35 @@ impl<'a> Document<'a> {
                 .retain(|own| *own == dot || named.contains_key(own) || !self.clock.covers(*own));
         }
         seen
+    }
+
+    /// Completes a save that has found no document, by keeping the writer's own while all of those fit into `bytes_max`.
+    pub fn keep_own(&mut self, save: Save, to: &Json, bytes_max: usize) {
+        for (dot, deferral) in &mut self.deferred {
+            deferral.own.take_if(|_| save.seen.covers(*dot));
+        }
+        let own = to.compact();
+        if self.header.is_renewed
+            && self.own_bytes() + own.len() <= bytes_max
+            && let Some(deferral) = self.deferred.get_mut(&save.dot)
+        {
+            deferral.own = Some(own.into());
+        }
+    }
+
+    /// The part of the stamps that `keep_own` has filled.
+    pub fn own_bytes(&self) -> usize {
+        let documents = self.deferred.values().filter_map(|it| it.own.as_deref());
+        documents.map(str::len).sum()
+    }
+
+    /// The time and the document of each writer whose last save waits for `other`, which it cannot be joined with.
+    pub fn waiting_for(&self, other: &Document) -> Vec<(u64, &str)> {
+        let is_last = |dot| !self.deferred.values().any(|later| later.seen.covers(dot));
+        (self.deferred.iter())
+            .filter(|(dot, save)| other.is_known_to(&save.seen) && is_last(**dot))
+            .filter_map(|(_, save)| Some((save.at_ms, save.own.as_deref()?)))
+            .collect()
     }
 
     /// When each of the deferred saves was made, the oldest first.

@@ -11,6 +11,7 @@ use crate::limits::edits::VARIANTS_BYTES_MAX;
 use rejoin_edits::{Damaged, Document, Layout, LostChange};
 use rejoin_json::Json;
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// The versions that take part, the latest first. The object must have its shared expiry.
 pub fn inputs(object: &Object, wall_ms: u64) -> Vec<(Dot, &Version)> {
@@ -47,10 +48,28 @@ pub fn joined_with_voided(
     Ok(joined)
 }
 
-/// Whether the key has concurrent values that are never joined, because a three-way save has missed one of them.
+/// Whether the key has concurrent documents that are never joined, because a three-way save has missed one of them.
 pub fn has_rival_lineages(object: &Object, wall_ms: u64) -> bool {
-    let mut lineages = object.live(wall_ms).map(lineage_of);
-    (lineages.next()).is_some_and(|first| lineages.any(|other| other != first))
+    let mut live = object.live(wall_ms).map(lineage_of);
+    (live.next()).is_some_and(|first| live.any(|other| other != first))
+        || stranded(&lineages(&inputs(object, wall_ms))).is_ok_and(|it| !it.is_empty())
+}
+
+/// The time and the writer's document of each save that waits for a document of another lineage, and so for ever.
+fn stranded(lineages: &[Vec<&Version>]) -> Result<Vec<(u64, String)>, Damaged> {
+    if lineages.len() < 2 {
+        return Ok(Vec::new());
+    }
+    let documents = lineages.iter().map(|it| Ok(join(it, None)?.0));
+    let documents: Vec<_> = documents.collect::<Result<_, Damaged>>()?;
+    let (shown, waiting): (Vec<_>, Vec<_>) = documents.iter().partition(|it| it.exists());
+    let mut saves = BTreeSet::new();
+    for waiting in waiting {
+        saves.extend(shown.iter().flat_map(|it| waiting.waiting_for(it)));
+    }
+    Ok(Vec::from_iter(
+        (saves.into_iter()).map(|(at_ms, text)| (at_ms, text.to_owned())),
+    ))
 }
 
 fn lineage_of(version: &Version) -> Option<u64> {
@@ -152,11 +171,21 @@ pub fn variants_under(
     wall_ms: u64,
 ) -> Result<DocumentVariants, Damaged> {
     let mut all = DocumentVariants::default();
-    for lineage in lineages(&inputs(object, wall_ms)) {
-        let own = variants_of(&lineage, layout, &rule)?;
+    let lineages = lineages(&inputs(object, wall_ms));
+    for lineage in &lineages {
+        let own = variants_of(lineage, layout, &rule)?;
         all.are_whole |= !all.versions.is_empty() && !own.versions.is_empty();
         all.has_choices |= own.has_choices;
         all.versions.extend(own.versions);
+    }
+    for (written_at_ms, text) in stranded(&lineages)? {
+        let sibling = all.versions.first().map(|labels| Version {
+            content: Content::Value(text.into()),
+            written_at_ms,
+            ..labels.clone()
+        });
+        all.versions.extend(sibling);
+        all.are_whole = true;
     }
     Ok(all)
 }

@@ -35,6 +35,8 @@ pub const DEFERRALS_MAX: usize = 256;
 /// How many of them stay, and for how long, when all primaries lack what they wait for. A fallback may still have it.
 pub const HOPELESS_DEFERRALS_MAX: usize = 32;
 pub const HOPELESS_DEFERRAL_MS: u64 = 24 * 60 * 60 * 1_000;
+/// The documents of the writers whose saves have found none. They are shown if a three-way save makes a join impossible.
+pub const WAITING_DOCUMENTS_BYTES_MAX: usize = VALUE_BYTES_MAX;
 /// Receipts in a document's version. More would outweigh a small document.
 pub const DOCUMENT_RECEIPTS_MAX: usize = 8;
 /// The voided changes that a warning names.

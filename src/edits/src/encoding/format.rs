@@ -21,6 +21,8 @@ pub const IS_DECIDED: u8 = 8;
 pub const HAS_FINGERPRINT: u8 = 16;
 /// The number of a lineage follows, after the fingerprint.
 pub const HAS_LINEAGE: u8 = 32;
+/// Each deferred save ends in its writer's document, or in an empty text.
+pub const HAS_OWN_DOCUMENTS: u8 = 64;
 
 // The flags of a node.
 /// It is the next member of its container's JSON. Otherwise its name follows.

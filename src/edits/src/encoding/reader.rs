@@ -4,9 +4,10 @@
 
 use super::format::{
     ADD, AS_SHOWN, AS_TEXT, Damaged, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE,
-    HAS_CONFLICT, HAS_FINGERPRINT, HAS_INTENTS, HAS_LINEAGE, HAS_MOVE, HAS_RULE, INHERITS_ADDITION,
-    INHERITS_VALUE, IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL,
-    ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader, Summary, shown_members,
+    HAS_CONFLICT, HAS_FINGERPRINT, HAS_INTENTS, HAS_LINEAGE, HAS_MOVE, HAS_OWN_DOCUMENTS, HAS_RULE,
+    INHERITS_ADDITION, INHERITS_VALUE, IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED,
+    ON_ALL, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader, Summary,
+    shown_members,
 };
 use crate::deferral::Deferral;
 use crate::node::{
@@ -56,9 +57,10 @@ pub fn decode<'a>(
 > {
     let shown = value.map(Json::parse).transpose().map_err(|_| Damaged)?;
     let mut reader = Reader::new(stamps);
-    let (header, ..) = reader.header().ok_or(Damaged)?;
+    let (header, flags, _) = reader.header().ok_or(Damaged)?;
     let clock = reader.saves().ok_or(Damaged)?;
-    let deferred = reader.list(Reader::deferral).ok_or(Damaged)?;
+    let deferred = reader.list(|reader| reader.deferral(flags & HAS_OWN_DOCUMENTS != 0));
+    let deferred = deferred.ok_or(Damaged)?;
     let root = reader.node(
         &[GROUND].into(),
         &mut shown.iter().map(|json| (Name::default(), json)),
@@ -136,7 +138,7 @@ impl<'a> Reader<'a> {
         Some(clock)
     }
 
-    fn deferral(&mut self) -> Option<(SaveDot, Deferral)> {
+    fn deferral(&mut self, has_own: bool) -> Option<(SaveDot, Deferral)> {
         let &Stamp { dot, at_ms, .. } = self.save()?;
         let seen = SeenSaves {
             clock: self
@@ -146,7 +148,9 @@ impl<'a> Reader<'a> {
                 .collect(),
             dots: self.list(Self::counted)?.into_iter().collect(),
         };
-        Some((dot, Deferral { at_ms, seen }))
+        let own = if has_own { self.text()? } else { "" };
+        let own = (!own.is_empty()).then(|| own.into());
+        Some((dot, Deferral { at_ms, seen, own }))
     }
 
     fn node<'j>(

@@ -2,10 +2,10 @@
 
 use super::format::{
     ADD, AS_SHOWN, AS_TEXT, FIELDS, FIRST_FORMAT, FORMAT, HAS_CHILDREN, HAS_CHOICE, HAS_CONFLICT,
-    HAS_FINGERPRINT, HAS_INTENTS, HAS_LINEAGE, HAS_MOVE, HAS_RULE, INHERITS_ADDITION,
-    INHERITS_VALUE, IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED, ON_ALL, ON_LISTED,
-    ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader, StoredDocument, saves,
-    shown_members,
+    HAS_FINGERPRINT, HAS_INTENTS, HAS_LINEAGE, HAS_MOVE, HAS_OWN_DOCUMENTS, HAS_RULE,
+    INHERITS_ADDITION, INHERITS_VALUE, IS_DECIDED, IS_PLAIN, IS_SHOWN, IS_SPARE, IS_WAITING, KEYED,
+    ON_ALL, ON_LISTED, ON_LISTED_WITH_FLAGS, ON_OWN_SAVE, REMOVE, REPLACE, SET, StampsHeader,
+    StoredDocument, saves, shown_members,
 };
 use crate::deferral::Deferral;
 use crate::node::{Addition, FieldNode, FieldValue, GROUND, Intent, Stamp, dots};
@@ -49,6 +49,7 @@ pub fn encode<'a>(
         .find(|_| header.is_renewed)
         .map(Json::fingerprint);
     let saves = saves(deferred, root);
+    let has_own = deferred.values().any(|it| it.own.is_some());
     let mut writer = Writer {
         bytes: vec![
             if header.is_renewed {
@@ -61,7 +62,8 @@ pub fn encode<'a>(
                 | flag(rule.is_some(), HAS_RULE)
                 | flag(is_decided, IS_DECIDED)
                 | flag(fingerprint.is_some(), HAS_FINGERPRINT)
-                | flag(header.lineage.is_some(), HAS_LINEAGE),
+                | flag(header.lineage.is_some(), HAS_LINEAGE)
+                | flag(has_own, HAS_OWN_DOCUMENTS),
         ],
         saves: [GROUND].into_iter().chain(saves.keys().copied()).collect(),
     };
@@ -77,6 +79,9 @@ pub fn encode<'a>(
         writer.list(deferral.seen.dots.iter(), |writer, dot| {
             writer.counted(dot.actor, dot.counter)
         });
+        if has_own {
+            writer.text(deferral.own.as_deref().unwrap_or_default());
+        }
     });
     writer.node(root, &[GROUND], shown.as_ref());
     StoredDocument {

@@ -346,6 +346,28 @@ fn stamps_with_a_lineage_keep_their_bytes() {
 }
 
 #[test]
+fn a_save_that_finds_no_document_keeps_its_writers_last_one() {
+    const STORED: &str = "0241010201020201c0e9e985e36801c0a9070201010101010000020201010102010100077b226e223a337d1800000002010002000108016e00020701000401320b01000401330201060206";
+    let (mut key, mut base) = created(r#"{"n":1}"#);
+    let mut fallback = Replica::new(2, BOARD);
+    for to in [r#"{"n":2}"#, r#"{"n":3}"#] {
+        fallback.save_then(&mut base, Some(to), |document, save, _| {
+            document.keep_own(save, &json(to), to.len());
+        });
+    }
+    let hex = String::from_iter(fallback.stored.stamps.iter().map(|it| format!("{it:02x}")));
+    assert_eq!(hex, STORED);
+    let waiting = fallback.load();
+    assert_eq!(
+        waiting.waiting_for(&key.load()),
+        [(fallback.now_ms, r#"{"n":3}"#)]
+    );
+    key.save(&mut key.read(), None);
+    save(&mut key, &mut Base::default(), r#"{"n":9}"#).unwrap();
+    assert_eq!(waiting.waiting_for(&key.load()), []);
+}
+
+#[test]
 fn movable_layouts_are_checked_and_read_back() {
     let layout = Layout::parse(BOARD.as_bytes()).unwrap();
     assert_eq!(

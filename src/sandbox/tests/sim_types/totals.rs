@@ -14,7 +14,6 @@ use rejoin_core::bucket::{BucketKind, DocumentHooks, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{PutRequest, WriteKind};
-use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::ClientId;
 use rejoin_edits::Layout;
@@ -272,12 +271,7 @@ impl Session {
             let fate = &mut self.ledger.saves[open.number].2;
             match outcome {
                 Ok(reply) => {
-                    // Before the rule is bound, nodes that lack the document take a save with this warning. Only their merge log may keep it.
-                    let is_waiting =
-                        |it: &Warning| it.to_string().contains("whether the document exists");
-                    if is_bound || !reply.warnings.iter().any(is_waiting) {
-                        *fate = SaveFate::Stored;
-                    }
+                    *fate = SaveFate::Stored;
                     if loses_reply {
                         self.open[who] = Some(open);
                         continue;
@@ -304,6 +298,14 @@ fn parse(version: &Version) -> Value {
 fn every_count_move_and_word_holds_in_fresh_seeds() {
     assert_eq!(Ok(SCRIPT.layout()), Layout::parse(LAYOUT.as_bytes()));
     crate::survey::search(SEEDS_DEFAULT, draw, play);
+}
+
+#[test]
+fn a_save_that_waits_for_its_document_is_shown_beside_a_three_way_save() {
+    for seed in [107004752, 107007497, 107009286] {
+        let (setting, moves) = draw(seed);
+        play(&setting, &moves).unwrap();
+    }
 }
 
 #[test]

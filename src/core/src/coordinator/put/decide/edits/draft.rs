@@ -20,7 +20,7 @@ use crate::coordinator::warning::Warning;
 use crate::limits::edits::{
     DEFERRALS_MAX, DOCUMENT_ACTORS_MAX, FIELD_RIVALS_MAX, HOPELESS_DEFERRAL_MS,
     HOPELESS_DEFERRALS_MAX, STAMPS_BYTES_FULL, STAMPS_BYTES_MAX, STAMPS_WORK_MAX,
-    UNCHOSEN_VARIANTS_BYTES_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX,
+    UNCHOSEN_VARIANTS_BYTES_MAX, VARIANTS_BYTES_MAX, VOIDED_PATHS_MAX, WAITING_DOCUMENTS_BYTES_MAX,
 };
 use crate::limits::{ACTORS_RETIRE_FROM, VALUE_BYTES_MAX};
 use bytes::Bytes;
@@ -136,6 +136,9 @@ impl<'a> Drafting<'a> {
             let edit = (&from[..], to.as_ref());
             (self.save(&mut document, save, edit, defaults)?, None)
         };
+        if let Some(to) = to.as_ref().filter(|_| !document.exists()) {
+            document.keep_own(save, to, WAITING_DOCUMENTS_BYTES_MAX);
+        }
         let mut abandoned = if has_heard_all { hopeless } else { Vec::new() };
         let mut own = document.seen_after(seen, dot);
         // What no primary knows has been retired, or will never arrive. Each later save of this writer would wait for it.
@@ -147,9 +150,10 @@ impl<'a> Drafting<'a> {
             document.abandon(&abandoned);
         }
         let stored = document.store(self.layout, VALUE_BYTES_MAX);
+        let walked_bytes = stored.stamps.len() - document.own_bytes();
         if is_behind
             && saved.crowd > 0
-            && document.deferred().len() > DEFERRALS_MAX.min(STAMPS_WORK_MAX / stored.stamps.len())
+            && document.deferred().len() > DEFERRALS_MAX.min(STAMPS_WORK_MAX / walked_bytes)
         {
             return Err(full(
                 "too many of its saves wait for writes that this node cannot reach; get it again, and save from that",
