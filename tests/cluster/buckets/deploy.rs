@@ -44,7 +44,7 @@ impl Project {
         }
     }
 
-    fn path(&self, file: &str) -> PathBuf {
+    pub fn path(&self, file: &str) -> PathBuf {
         self.folder.path().join(file)
     }
 
@@ -52,7 +52,7 @@ impl Project {
         std::fs::write(self.path(file), content).expect("a writable folder");
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new(rejoin_binary());
         command
             .args(["--timeout", "10s", "--server", &self.url])

@@ -173,6 +173,43 @@ async fn old_and_new_applications_write_together_and_a_command_upgrades_the_rest
 }
 
 #[tokio::test]
+async fn an_upgrade_resumes_after_a_kill_and_passes_a_document_that_would_be_too_large() {
+    let harness = Harness::of(1).await;
+    let project = Project::new(harness.cluster.url(0));
+    let buckets = "[b]\nn = 1\nedits = true\nrules = 'doc.js'\nresolver-limit.wall = '2s'\nvalue-bytes-max = '1KiB'\n";
+    project.write("doc.js", PLAIN);
+    project.deploy(0, buckets, "").await;
+    let key = |number: usize| List::at(harness.cluster.url(0), "b", &format!("k{number:03}"));
+    let filling = "x".repeat(1024 - r#"{"tags":[""]}"#.len());
+    for number in 0..300 {
+        let tag = if number == 250 { &filling } else { "a" };
+        key(number).create(json!({"tags": [tag]})).await;
+    }
+    project.write("doc.js", RENAMING);
+    project.deploy(0, buckets, "--accept").await;
+
+    let mut command = project.command("bucket upgrade b");
+    command.env("XDG_CACHE_HOME", project.path("cache"));
+    let mut first = command.spawn().unwrap();
+    until("the first page has a bookmark", async || {
+        let files = std::fs::read_dir(project.path("cache/rejoin/upgrades"));
+        let mut files = files.into_iter().flatten().flatten();
+        files.any(|file| file.metadata().is_ok_and(|it| it.len() > 0))
+    })
+    .await;
+    first.kill().await.unwrap();
+
+    let second = command.output().await.unwrap();
+    let said = String::from_utf8_lossy(&second.stderr);
+    assert!(said.contains("going on from the key k"), "{said}");
+    assert!(said.contains("1 document could not be upgraded"), "{said}");
+    for number in (0..300).filter(|number| *number != 250) {
+        assert_eq!(key(number).get().await.value, json!({"labels": ["a"]}));
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
 async fn sums_need_no_plugin_but_finish_does() {
     let harness = Harness::of(1).await;
     for (name, script, status) in [("counting", COUNTING, 200), ("load", LOAD, 503)] {

@@ -57,14 +57,7 @@ pub async fn run(
             match outcome {
                 Ok(true) => upgraded += 1,
                 Ok(false) => unchanged += 1,
-                Err(status)
-                    if [
-                        Code::InvalidArgument,
-                        Code::FailedPrecondition,
-                        Code::Aborted,
-                    ]
-                    .contains(&status.code()) =>
-                {
+                Err(status) if is_about_one_document(&status) => {
                     refused += 1;
                     errln!(
                         "{}: {}",
@@ -121,15 +114,21 @@ async fn upgrade(
     }
     let base = SaveBase::new(item.context.clone(), Vec::from([Bytes::clone(&put.value)]));
     let save = base.save_for(&put).expect("it has the same context");
-    let is_gone = |status: &Status| {
-        status
-            .get_details_error_info()
-            .is_some_and(|info| info.reason == "DOCUMENT_GONE")
-    };
     match connection.unary(save).await {
-        Err(status) if is_gone(&status) => Ok(false),
+        Err(status) if has_reason(&status, "DOCUMENT_GONE") => Ok(false),
         saved => saved.map(|_| true),
     }
+}
+
+fn is_about_one_document(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::InvalidArgument | Code::FailedPrecondition | Code::Aborted
+    ) || has_reason(status, "KEY_FULL")
+}
+
+fn has_reason(status: &Status, reason: &str) -> bool {
+    (status.get_details_error_info()).is_some_and(|info| info.reason == reason)
 }
 
 /// Where the last key of an earlier run is kept. Each binding of a rule has its own.
