@@ -227,7 +227,7 @@ impl fmt::Display for Caution {
             ),
             CautionKind::RivalValue => write!(
                 f,
-                "another save has changed {path:.200} too, and only the later value is shown; give a count the rule `sum`, prose the rule `text`, and compute a total in `finish`"
+                "another save has changed {path:.200} too, and only the later value is shown; give a count the rule `sum`, prose the rule `text`, and a total that `finish` computes the rule `whole`"
             ),
             CautionKind::RivalWhole => write!(
                 f,
@@ -250,7 +250,7 @@ impl fmt::Display for Caution {
             ),
             CautionKind::SameNumber => write!(
                 f,
-                "another save has changed {path:.200} to the same number, and the two changes do not add up; give a count the rule `sum`, and compute a total in `finish`"
+                "another save has changed {path:.200} to the same number, and the two changes do not add up; give a count the rule `sum`, and a total that `finish` computes the rule `whole`"
             ),
         }
     }

@@ -33,7 +33,7 @@ pub async fn run(
     let name = &bucket.bucket;
     anyhow::ensure!(
         !bucket.ordered_rule.is_empty(),
-        "{name} has no documents to upgrade; that takes a bucket with `--edits` whose rule exports `upgrade` or `finish`"
+        "{name} has no rule that upgrades documents; that takes a bucket with `--edits` whose rule exports `upgrade` or `finish`"
     );
     let bookmark = bookmark(&bucket, server);
     let start = bookmark.as_ref().and_then(|file| std::fs::read(file).ok());

@@ -39,8 +39,73 @@ fn merge_line(lines: [&str; 3]) -> Option<String> {
     let padded = lines.map(|line| format!(" {line}"));
     let parts = padded.each_ref().map(|line| words(line));
     let [stored, from, to] = &parts;
-    let merged = combine(&parts, [stored, to].map(|it| replacements(from, it)))?.concat();
+    let [one, other] = [stored, to].map(|it| replacements(from, it));
+    if one != other && (could_misplace(&one, &other, from) || could_misplace(&other, &one, from)) {
+        return None;
+    }
+    let merged = combine(&parts, [one, other])?.concat();
     Some(merged.strip_prefix(' ').unwrap_or(&merged).to_owned())
+}
+
+/// Whether one of the `other` side's changes of a line would end up beside words that its writer has not meant.
+fn could_misplace(own: &[Replacement], other: &[Replacement], from: &[&str]) -> bool {
+    let reordered = reordered_sentences(own, from);
+    other.iter().any(|change| {
+        let next = own.partition_point(|it| it.old.end < change.old.start);
+        let mut near = own[next..].iter().take(2);
+        !near.clone().any(|it| it == change)
+            && (reordered.contains(&change.old.start) || near.any(|it| qualifies(change, it, from)))
+    })
+}
+
+/// An inserted word, such as "not", may belong to the changed word after it, or to a removed word on either side.
+fn qualifies(insertion: &Replacement, change: &Replacement, from: &[&str]) -> bool {
+    let place = insertion.old.start;
+    let is_sentence = begins_sentence(from, place) && insertion.new.last().is_some_and(is_stop);
+    let is_removal = change.new.is_empty();
+    insertion.old.is_empty()
+        && !is_sentence
+        && from[change.old.clone()].iter().any(is_word)
+        && (place == change.old.start
+            || is_removal && (highest_place(change, from, place)..=change.old.end).contains(&place))
+}
+
+/// Where a word has taken the place of another. Two similar sentences that were swapped look like that, and keep their common words.
+fn reordered_sentences(changes: &[Replacement], from: &[&str]) -> Range<usize> {
+    let mut places = BTreeMap::new();
+    for (place, word) in from.iter().enumerate().filter(|(_, word)| is_word(word)) {
+        (places.entry(*word).and_modify(|once| *once = None)).or_insert(Some(place));
+    }
+    let mut involved = Vec::new();
+    for arrival in changes {
+        for place in arrival.new.iter().filter_map(|word| *places.get(word)?) {
+            let source = changes.get(changes.partition_point(|it| it.old.end <= place));
+            if let Some(source) = source.filter(|it| it.old.contains(&place))
+                && source.old != arrival.old
+                && !(source.new.is_empty() && arrival.old.is_empty())
+            {
+                involved.extend([place, arrival.old.start]);
+            }
+        }
+    }
+    let Some((first, last)) = involved.iter().min().zip(involved.iter().max()) else {
+        return 0..0;
+    };
+    let start = (0..=*first).rfind(|place| begins_sentence(from, *place));
+    let end = (last + 1..=from.len()).find(|place| begins_sentence(from, *place));
+    start.unwrap_or(0)..end.unwrap_or(from.len() + 1)
+}
+
+fn begins_sentence(words: &[&str], place: usize) -> bool {
+    words[..place].last().is_none_or(is_stop)
+}
+
+fn is_stop(word: &&str) -> bool {
+    word.ends_with(['.', '!', '?', '。', '！', '？'])
+}
+
+fn is_word(part: &&str) -> bool {
+    part.contains(char::is_alphanumeric)
 }
 
 fn combine<'p>(
@@ -109,9 +174,7 @@ fn repeats_moved_part(sides: &[Vec<&str>; 3], merged: &[Cow<str>]) -> bool {
         counts.entry(part).and_modify(|counts| counts[side] += 1);
     }
     counts.iter().any(|(part, [stored, from, to, merged])| {
-        *from == 1
-            && *merged > (stored + to).saturating_sub(1)
-            && part.contains(char::is_alphanumeric)
+        *from == 1 && *merged > (stored + to).saturating_sub(1) && is_word(part)
     })
 }
 

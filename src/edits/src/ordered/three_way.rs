@@ -274,7 +274,7 @@ impl<'a> ThreeWay<'_, 'a> {
             let why = "was changed by another save too, and `text` merges only strings";
             return Err(clash(&self.path, why));
         };
-        let why = "has words that another save has changed too";
+        let why = "has a passage that another save has changed, moved or reformatted";
         let merged = text::merge([stored, from, to]).ok_or_else(|| clash(&self.path, why))?;
         let mut quoted = String::new();
         write_string(&merged, &mut quoted);

@@ -91,7 +91,7 @@ fn sums_add_each_difference() {
 
 #[test]
 fn texts_merge_by_words() {
-    let overlap = "/t has words that another save has changed too";
+    let overlap = "/t has a passage that another save has changed, moved or reformatted";
     for (texts, wanted) in [
         (["a b c", "x b c", "a b y"], "x b y"),
         (["a b c", "a x c", "a x c"], "a x c"),
@@ -162,6 +162,67 @@ fn texts_merge_by_words() {
         (["a\nb\nc\nd\ne", "b\nc\nd\ne\na", "b\nc\na\nd\ne"], overlap),
         (["a\nb\nc", "b\nc\na", "b\nc"], overlap),
         (["Ring twice", "", "Ring twice please"], overlap),
+        (
+            [
+                "Ann takes 5 daily. Bob takes 5 weekly.",
+                "Bob takes 5 weekly. Ann takes 5 daily.",
+                "Ann takes 9 daily. Bob takes 5 weekly.",
+            ],
+            overlap,
+        ),
+        (
+            [
+                "Ann takes 5 mg. Bob takes 5 mg.",
+                "Bob takes 5 mg. Ann takes 5 mg.",
+                "Ann takes 5 mg. Bob takes 9 mg.",
+            ],
+            overlap,
+        ),
+        (
+            [
+                "Ann pays. Bob pays. Meet at 5.",
+                "Bob pays. Ann pays. Meet at 5.",
+                "Ann pays. Bob pays. Meet at 6.",
+            ],
+            "Bob pays. Ann pays. Meet at 6.",
+        ),
+        (
+            [
+                "It is free and open.",
+                "It is open.",
+                "It is not free and open.",
+            ],
+            overlap,
+        ),
+        (["It is free.", "It is not free.", "It is final."], overlap),
+        (
+            [
+                "Bring milk, eggs, bread.",
+                "Bring milk, bread.",
+                "Bring milk, 12 eggs, bread.",
+            ],
+            overlap,
+        ),
+        (
+            ["Buy milk and eggs", "Buy milk", "Buy milk and eggs (large)"],
+            overlap,
+        ),
+        (
+            [
+                "Open at 9. Dogs welcome. Parking free.",
+                "Open at 9. Parking free.",
+                "Open at 9. Small Dogs welcome. Parking free.",
+            ],
+            overlap,
+        ),
+        (
+            [
+                "Open at 9. Dogs welcome.",
+                "Open at 9. Cats welcome.",
+                "Open at 9. Ring twice. Dogs welcome.",
+            ],
+            "Open at 9. Ring twice. Cats welcome.",
+        ),
         (
             ["Pay 5 now", "Pay 5 euros now", "Pay 5 euros right now"],
             "Pay 5 euros right now",

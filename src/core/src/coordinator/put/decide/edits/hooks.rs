@@ -45,8 +45,12 @@ pub async fn upgrade(
             value: Box::new(Version::value(text.clone(), 0)),
             must_merge: false,
         };
+        let advice = match index {
+            0 => "; deploy an `upgrade` that accepts it, or delete the key and create it again",
+            _ => "",
+        };
         let current = result(guests.ask(resolver(guests)?, ask).await)?
-            .map_err(|why| refused(format!("`upgrade` fails on {name}: {why}")))?;
+            .map_err(|why| refused(format!("`upgrade` fails on {name}: {why}{advice}")))?;
         if current != text {
             let mut json = parse("the result of `upgrade`", &current)?;
             json.restore_form(&parse(name, text)?);
