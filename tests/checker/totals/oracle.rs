@@ -145,10 +145,11 @@ impl Ledger {
         };
         let mut is_upgraded = false;
         for number in journal(plan) {
-            // What `upgrade` makes has no history, so all who knew a task of that id know the one outside.
+            // What `upgrade` makes has no history, so all who have a task of that id know the one outside.
             if number >= self.unruled && !std::mem::replace(&mut is_upgraded, true) {
                 for id in meant.within("outside") {
-                    (meant.tasks.entry(id)).and_modify(|task| task.lives.extend(0..self.unruled));
+                    let task = meant.tasks.entry(id);
+                    task.and_modify(|task| task.lives.extend(0..self.saves.len()));
                 }
             }
             let (deed, lives, _) = &self.saves[number];
