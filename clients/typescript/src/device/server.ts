@@ -1,0 +1,213 @@
+// The four requests of a device, over HTTP. Leaves it to the exchange what to do about a failure.
+//
+// Invariant: nothing is sent with another user's token, and only an answer in Rejoin's own form counts as a result or a refusal.
+
+import { DeviceError } from "./errors.ts";
+import type { Base, Edit } from "./queue.ts";
+import { sleep } from "./sleep.ts";
+
+/** The longest that a node holds a request. */
+const WAIT_MS = 30_000;
+/** The timeout doubles each time it passes, so that a large page gets through a slow link in the end. */
+const TIMEOUT_MIN_MS = 15_000;
+const TIMEOUT_MAX_MS = 240_000;
+/** A request waits out a `Retry-After` up to this long. During a longer one, it fails at once. */
+const SHORT_PAUSE_MS = 5_000;
+const PAUSE_MAX_MS = 300_000;
+/** A long queue is bound to exceed the user's rate, which should slow its exchange down and not fail it. */
+const RATE_LIMITED_ATTEMPTS = 4;
+
+export interface Address {
+  url: string;
+  bucket: string;
+  collection: string;
+  user: string;
+  token?: () => string | Promise<string>;
+}
+
+/** A value or its siblings, as in a change or the answer to a get. */
+interface Read {
+  value?: string;
+  values?: { value: string }[];
+  context: string;
+}
+
+export interface Page {
+  /** A change without a base is a removal, unless it `hasFailed`. */
+  changes: { id: string; base?: Base; hasFailed: boolean }[];
+  startsReset: boolean;
+  endsReset: boolean;
+  cursor: string;
+  isCaughtUp: boolean;
+}
+
+interface WirePage {
+  changes?: (Read & { key?: string; deleted?: boolean; error?: unknown })[];
+  resets?: number[];
+  resets_done?: number[];
+  cursor?: string;
+  caught_up?: boolean;
+}
+
+type Problem = { type?: string; reason: string; detail: string };
+type Request = { method: string; headers?: Record<string, string>; body?: string; cache?: RequestCache };
+
+export class Server {
+  readonly #address: Address;
+  readonly #closed: AbortSignal;
+  #timeoutMs = TIMEOUT_MIN_MS;
+  #pause: { until: number; error: DeviceError } | undefined;
+
+  constructor(address: Address, closed: AbortSignal) {
+    this.#address = address;
+    this.#closed = closed;
+  }
+
+  /** With `waits`, it only finds out whether there are changes. A collection lies in one partition, so any reset is its own. */
+  async changes(cursor: string | undefined, waits = false): Promise<Page> {
+    const { collection } = this.#address;
+    const options = waits ? { wait: `${WAIT_MS / 1000}s`, page_size: 1 } : {};
+    const request = { method: "POST", body: JSON.stringify({ collection, cursor, ...options }) };
+    const [response, page] = await this.#call<WirePage>("changes", request, waits ? WAIT_MS : 0);
+    if (typeof page?.cursor !== "string" || !Array.isArray(page.changes)) throw foreignAnswer(response);
+    const prefix = `${collection}/`;
+    return {
+      changes: page.changes.flatMap((change) => {
+        if (!change.key?.startsWith(prefix)) return [];
+        const base = change.deleted || change.error ? undefined : baseFrom(change);
+        return { id: change.key.slice(prefix.length), base, hasFailed: !base && !change.deleted };
+      }),
+      startsReset: Boolean(page.resets?.length),
+      endsReset: Boolean(page.resets_done?.length),
+      cursor: page.cursor,
+      isCaughtUp: Boolean(page.caught_up),
+    };
+  }
+
+  async get(id: string): Promise<Base | undefined> {
+    try {
+      const request: Request = { method: "GET", headers: { Accept: "application/vnd.rejoin+json" }, cache: "no-store" };
+      const [response, read] = await this.#call<Read>(this.#path(id), request);
+      const base = read && baseFrom(read);
+      if (!base) throw foreignAnswer(response);
+      return base;
+    } catch (error) {
+      if ((error as DeviceError).reason !== "NO_SUCH_KEY") throw error;
+    }
+  }
+
+  /** Returns the base that follows from the edit. */
+  async send(id: string, edit: Edit, base: Base | undefined): Promise<{ base?: Base; warning: string | null }> {
+    const { kind, to, requestId } = edit;
+    const headers: Record<string, string> = kind === "create" ? {} : { "Rejoin-Context": base?.context ?? "" };
+    let request: Request = { method: "DELETE", headers };
+    if (to !== null) {
+      const texts = edit.from ? [edit.from] : (base?.texts ?? []);
+      const from = kind === "create" ? "" : `"from":${texts.length > 1 ? `[${texts.join()}]` : texts[0]},`;
+      Object.assign(headers, { "Idempotency-Key": requestId, Prefer: "return=minimal" });
+      request = { method: "PATCH", headers, body: `{${from}"to":${to}}` };
+    }
+    const [response] = await this.#call(this.#path(id), request);
+    const context = response.headers.get("Rejoin-Context");
+    if (!context) throw foreignAnswer(response);
+    return {
+      base: to === null ? undefined : { texts: [to], context },
+      warning: response.headers.get("Rejoin-Warning"),
+    };
+  }
+
+  /** The separator is encoded too, or the browser would resolve an id such as `..`. */
+  #path(id: string): string {
+    return `keys/${encodeURIComponent(`${this.#address.collection}/${id}`)}`;
+  }
+
+  async #call<T>(path: string, request: Request, waitMs = 0): Promise<[Response, T | undefined]> {
+    for (let attempt = 1; ; attempt++) {
+      const pauseMs = (this.#pause?.until ?? 0) - performance.now();
+      if (pauseMs > SHORT_PAUSE_MS) throw this.#pause?.error;
+      if (pauseMs > 0) await sleep(pauseMs, this.#closed);
+      const [response, text] = await this.#fetch(path, request, waitMs);
+      const { ok, status, headers } = response;
+      const body = parse(text);
+      if (ok || status === 300) return [response, body as T | undefined];
+      const problem = body as Problem | undefined;
+      const error =
+        problem && problem.type === `urn:rejoin:error:${problem.reason}`
+          ? new DeviceError(problem.reason, problem.detail, { status })
+          : foreignAnswer(response);
+      const retryAfter = headers.get("Retry-After") ?? "";
+      const afterMs = Number(retryAfter) * 1000 || Date.parse(retryAfter) - Date.now();
+      if (!(afterMs > 0)) throw error;
+      this.#pause = { until: performance.now() + Math.min(afterMs, PAUSE_MAX_MS), error };
+      if (status !== 429 || attempt === RATE_LIMITED_ATTEMPTS) throw error;
+    }
+  }
+
+  async #fetch(path: string, request: Request, waitMs: number): Promise<[Response, string]> {
+    const { url, bucket } = this.#address;
+    const timeout = AbortSignal.timeout(this.#timeoutMs + waitMs);
+    const signal = AbortSignal.any([timeout, this.#closed]);
+    const headers = { ...request.headers, Authorization: `Bearer ${await this.#token()}` };
+    try {
+      const response = await fetch(`${url}/v1/buckets/${bucket}/${path}`, {
+        ...request,
+        headers,
+        signal,
+        redirect: "error",
+      });
+      const text = await response.text();
+      this.#timeoutMs = Math.max(this.#timeoutMs * 0.9, TIMEOUT_MIN_MS) | 0;
+      return [response, text];
+    } catch (error) {
+      if (timeout.aborted) this.#timeoutMs = Math.min(this.#timeoutMs * 2, TIMEOUT_MAX_MS);
+      throw DeviceError.from(error, "UNREACHABLE", `no answer from ${url}, or its cors_origins lacks this site`);
+    }
+  }
+
+  async #token(): Promise<string> {
+    const { user, token } = this.#address;
+    const development = `as:app|${user}`;
+    if (!token) return development;
+    const finished = new AbortController();
+    let text: string;
+    try {
+      const late = sleep(TIMEOUT_MIN_MS, AbortSignal.any([finished.signal, this.#closed]));
+      text = await Promise.race([token(), late.then(() => Promise.reject("it took too long"))]);
+    } catch (error) {
+      throw DeviceError.from(error, "NO_TOKEN", "`token` failed");
+    } finally {
+      finished.abort();
+    }
+    const subject = text === development ? user : subjectOf(text);
+    if (subject === undefined) throw new DeviceError("NO_TOKEN", "`token` must return a JWT that has a `sub`");
+    if (subject !== user) throw new DeviceError("WRONG_USER", `the token belongs to "${subject}", not to "${user}"`);
+    return text;
+  }
+}
+
+function baseFrom({ value, values, context }: Read): Base | undefined {
+  const texts = Array.isArray(values) ? values.map(({ value }) => value) : [value];
+  const isValid = context && texts.length > 0 && texts.every((text) => typeof text === "string");
+  return isValid ? { texts, context } : undefined;
+}
+
+function subjectOf(token: string): unknown {
+  try {
+    const payload = atob((token.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/"));
+    return JSON.parse(new TextDecoder().decode(Uint8Array.from(payload, (byte) => byte.charCodeAt(0)))).sub;
+  } catch {
+    return undefined;
+  }
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+function foreignAnswer({ url, status }: Response): DeviceError {
+  return new DeviceError("FOREIGN_ANSWER", `the answer of ${url}, with status ${status}, is not Rejoin's`, { status });
+}
