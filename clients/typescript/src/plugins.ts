@@ -1,6 +1,6 @@
 // Plugins: uploading one, finding one by its name, and downloading a bucket's resolver.
 //
-// Runs no plugin. `examples/notes` shows how to run a downloaded resolver in a browser.
+// Runs no plugin. `examples/local-resolver` shows how to run a downloaded resolver.
 
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { createClient } from "@connectrpc/connect";

@@ -1,51 +1,61 @@
-// What the server and the page agree on: the products, and the form of a cart and of a save.
+// Starts the web server, and a throw-away cluster that accepts its tokens and has one empty cart.
+//
+// In production, an operator sets the cluster up once, with access.toml and buckets.toml.
 
-export const PRODUCTS = [
-  { sku: "apples", name: "Apples", unit: "1 kg", cents: 290, color: "#d9534a" },
-  { sku: "bread", name: "Bread", unit: "Sourdough loaf", cents: 420, color: "#c98a3d" },
-  { sku: "cheese", name: "Cheese", unit: "250 g", cents: 560, color: "#e0b020" },
-  { sku: "coffee", name: "Coffee", unit: "500 g, whole beans", cents: 1150, color: "#7a5240" },
-  { sku: "eggs", name: "Eggs", unit: "Box of 6", cents: 310, color: "#dd9468" },
-  { sku: "milk", name: "Milk", unit: "1 litre", cents: 140, color: "#5b9bd0" },
-];
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { exportJWK, generateKeyPair } from "jose";
+import { startDevCluster } from "rejoin-client/testing";
+import { createSite, type Settings } from "./server.ts";
 
-export const QUANTITY_MAX = 99;
+const EXAMPLE = join(import.meta.dirname, "..");
 
-/** Quantities by sku. */
-export type Items = Record<string, number>;
-
-/** A cart as a page has read or saved it. The context is valid only together with these items. */
-export interface Snapshot {
-  items: Items;
-  context: string;
+export interface Shop {
+  url: string;
+  settings: Settings;
+  stop(): Promise<void>;
 }
 
-/** The cart that a page started from, and what its user has made of it. */
-export interface Save {
-  /** Drawn by the page, so that it can send the save again when an answer is lost. */
-  id: string;
-  from: Snapshot;
-  to: Items;
+export async function startShop(port: number): Promise<Shop> {
+  await using started = new AsyncDisposableStack();
+  const server = started.adopt(createServer(), (server) => server.close().closeAllConnections());
+  await once(server.listen(port, "127.0.0.1"), "listening");
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+
+  const folder = started.adopt(await mkdtemp(join(tmpdir(), "rejoin-cart-")), (path) => rm(path, { recursive: true }));
+  const { publicKey, privateKey } = await generateKeyPair("ES256");
+  const operator = JSON.parse(await rejoin(["token", "new", "operator", "--json"])) as Record<string, string>;
+  const access = `${await readFile(join(EXAMPLE, "access.toml"), "utf8")}
+[callers.operator]
+admin = true
+tokens = [{ sha256 = "${operator.sha256}" }]
+`;
+  await writeFile(join(folder, "keys.json"), JSON.stringify({ keys: [await exportJWK(publicKey)] }), { mode: 0o600 });
+  await writeFile(join(folder, "access.toml"), access, { mode: 0o600 });
+
+  // The nodes inherit this process's environment.
+  process.env.REJOIN_ACCESS_FILE = join(folder, "access.toml");
+  const cluster = started.adopt(await startDevCluster({ corsOrigins: [url] }), (cluster) => cluster.stop());
+  const [node = ""] = cluster.nodes;
+
+  // Browsers keep their copies after the cluster is gone, so each run has a household of its own.
+  const settings = { node, household: crypto.randomUUID() };
+  const asOperator = { REJOIN_SERVER: node, REJOIN_TOKEN: operator.token };
+  await rejoin(["deploy", join(EXAMPLE, "buckets.toml"), "--timeout=1m"], asOperator);
+  await rejoin(["put", "shop-carts", `household:${settings.household}/cart`, "{}", "--timeout=1m"], asOperator);
+
+  server.on("request", await createSite(settings, privateKey));
+  const running = started.move();
+  return { url, settings, stop: () => running.disposeAsync() };
 }
 
-export function isSave(value: unknown): value is Save {
-  const { id, from, to } = Object(value) as Partial<Save>;
-  return (
-    typeof id === "string" &&
-    /^[\w-]{1,64}$/.test(id) &&
-    typeof from?.context === "string" &&
-    isItems(from.items) &&
-    isItems(to)
-  );
-}
-
-function isItems(value: unknown): value is Items {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
-  return Object.entries(value).every(
-    ([sku, quantity]) =>
-      PRODUCTS.some((product) => product.sku === sku) &&
-      Number.isInteger(quantity) &&
-      quantity >= 1 &&
-      quantity <= QUANTITY_MAX,
-  );
+async function rejoin(command: string[], variables: NodeJS.ProcessEnv = {}): Promise<string> {
+  const binary = process.env.REJOIN || "rejoin";
+  return (await promisify(execFile)(binary, command, { env: { ...process.env, ...variables } })).stdout;
 }
