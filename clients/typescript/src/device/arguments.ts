@@ -1,6 +1,5 @@
 // Checks what the application passes, so that a mistake fails at once and never reaches a queue.
 
-import { encodeJson } from "../json-encoder.ts";
 import { restoreNumbers } from "../numbers.ts";
 import { DeviceError } from "./errors.ts";
 import type { Address } from "./server.ts";
@@ -22,38 +21,48 @@ export interface Options {
   onWarning?: (id: string, text: string) => void;
 }
 
-export function check(condition: unknown, message: string): asserts condition {
-  if (!condition) throw new DeviceError("BAD_ARGUMENT", message);
+export function check(condition: unknown, name: string, expected: string): asserts condition {
+  if (!condition) throw new DeviceError("BAD_ARGUMENT", `${name} must be ${expected}`);
+}
+
+export function checkFunction(value: unknown, name: string): void {
+  check(typeof value === "function", name, "a function");
 }
 
 export function checkOptions(options: Options): Address {
   const { url, bucket, collection, token, user = token ? "" : "dev", onWarning, ...others } = options ?? {};
-  check(Object.keys(others).length === 0, `unknown option: ${Object.keys(others).join(", ")}`);
-  check(/^https?:\/\/[^?#]+$/.test(url) && URL.canParse(url), "`url` must be an address such as https://db.example");
-  check(isName(bucket) && /^[a-z\d._-]{1,64}$/.test(bucket), "`bucket` must be the name of a bucket");
-  check(isName(collection) && !collection.includes("/"), '`collection` must be a name without "/"');
-  check(token === undefined || typeof token === "function", "`token` must be a function that returns the token");
-  check(isName(user), "`user` must be the `sub` of the user's tokens");
-  check(token || /^[!-~]+$/.test(user), "without `token`, `user` must be ASCII without spaces");
-  check(onWarning === undefined || typeof onWarning === "function", "`onWarning` must be a function");
-  return { url: String(url).replace(/\/+$/, ""), bucket, collection, user, token };
+  for (const name in others) check(false, `the unknown option ${name}`, "left out");
+  check(/^https?:\/\/[^?#]+$/.test(url) && URL.canParse(url), "url", "an HTTP or HTTPS address");
+  check(isName(bucket) && /^[a-z\d._-]+$/.test(bucket), "bucket", "the name of a bucket");
+  check(isName(collection) && !collection.includes("/"), "collection", 'a name without "/"');
+  if (token !== undefined) checkFunction(token, "token");
+  if (onWarning !== undefined) checkFunction(onWarning, "onWarning");
+  check(isName(user) && (token || /^[!-~]+$/.test(user)), "user", token ? "the token's sub" : "a name in ASCII");
+  return { url: `${url}`.replace(/\/+$/, ""), bucket, collection, user, token };
 }
 
 export function checkId(collection: string, id: string): void {
-  check(isName(id), "an id must be a string that is not empty, with no half of a surrogate pair");
-  check(bytesOf(`${collection}/${id}`) <= KEY_BYTES_MAX, `the collection and the id exceed ${KEY_BYTES_MAX} bytes`);
+  const isValid = isName(id) && bytesOf(`${collection}/${id}`) <= KEY_BYTES_MAX;
+  check(isValid, "id", "a well-formed string, not empty, and under 4 KiB with the collection");
 }
 
 /** Keeps the numbers of `original` exact. */
 export function encode(value: unknown, original?: string): string {
   try {
-    const text = restoreNumbers(encodeJson(value, "value"), original ? [original] : []);
-    if (!text.startsWith("{")) throw "a document must be an object";
-    if (bytesOf(text) > DOCUMENT_BYTES_MAX) throw "it is larger than any bucket allows";
-    return text;
+    const text = JSON.stringify(value, refuseLoss);
+    if (text?.[0] !== "{" || bytesOf(text) > DOCUMENT_BYTES_MAX) throw new Error("it must be an object under 2 MiB");
+    return restoreNumbers(text, original ? [original] : []);
   } catch (error) {
     throw DeviceError.from(error, "BAD_VALUE", "the value cannot be stored");
   }
+}
+
+/** `JSON.stringify` would write `{}` for a `Set`, and `null` for `NaN`. The main client's check is too large for a device. */
+function refuseLoss(name: string, value: unknown): unknown {
+  const kind = Object.prototype.toString.call(value).slice(8, -1);
+  if (kind === "Number" ? Number.isFinite(value) : /^(Object|Array|String|Boolean|Null|Undefined)$/.test(kind))
+    return value;
+  throw new Error(`JSON cannot hold the ${kind} in "${name}"`);
 }
 
 function isName(name: unknown): name is string {

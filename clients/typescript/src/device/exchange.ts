@@ -37,7 +37,8 @@ export class Exchange {
     const failure = await this.#forEach(queued, (id) => this.#sendQueue(id));
     if (queued.length > 0) await this.#pull();
     const outdated = this.#unsettled(({ edits }) => edits.length === 0);
-    return await this.#forEach(outdated, (id) => this.#get(id)).then((other) => failure ?? other);
+    const getFailure = await this.#forEach(outdated, (id) => this.#get(id));
+    return failure ?? getFailure;
   }
 
   async #pull(): Promise<void> {
@@ -47,7 +48,7 @@ export class Exchange {
     });
     const save = (page: Page) => this.#store.write("relaxed", () => applyPage(this.#store, page));
     // The next page downloads while this one is stored.
-    while (!page.isCaughtUp) {
+    while (!page.caught_up) {
       const next = this.#server.changes(page.cursor);
       next.catch(() => {});
       await save(page);
@@ -135,17 +136,17 @@ export class Exchange {
 }
 
 function applyPage(store: Store, page: Page): Write | undefined {
-  const { changes, cursor, startsReset, endsReset } = page;
-  if (changes.length === 0 && !startsReset && !endsReset && cursor === store.feed.cursor) return;
-  const marked = new Set(startsReset ? store.entries.keys() : store.feed.marked);
+  const { changes, cursor, resets, resets_done: resetsDone } = page;
+  if (changes.length === 0 && !resets && !resetsDone && cursor === store.feed.cursor) return;
+  const marked = new Set(resets ? store.entries.keys() : store.feed.marked);
   const entries: Entry[] = [];
-  for (const { id, base, hasFailed } of changes) {
+  for (const { id, base, error } of changes) {
     marked.delete(id);
     const entry = store.entry(id);
     if (entry.edits.length > 0) continue;
-    entries.push(hasFailed ? { ...entry, isOutdated: true } : { id, base, edits: [] });
+    entries.push(error ? { ...entry, isOutdated: true } : { id, base, edits: [] });
   }
-  if (endsReset) {
+  if (resetsDone) {
     for (const id of marked) if (!store.unsettled.has(id)) entries.push({ id, edits: [] });
     marked.clear();
   }

@@ -4,7 +4,7 @@
 //
 // Invariant: opening, reading and editing never wait for the network.
 
-import { check, checkId, checkOptions, encode, type Options } from "./arguments.ts";
+import { check, checkFunction, checkId, checkOptions, encode, type Options } from "./arguments.ts";
 import { DeviceError } from "./errors.ts";
 import { type Edit, enqueue, revert, shownText } from "./queue.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -45,8 +45,8 @@ export async function openCollection<T extends object = Record<string, unknown>>
   options: Options,
 ): Promise<Collection<T>> {
   const address = checkOptions(options);
-  if (!globalThis.indexedDB || !globalThis.navigator?.locks) {
-    throw new DeviceError("UNSUPPORTED", "IndexedDB and Web Locks need a browser, and a page from HTTPS or localhost");
+  if (!globalThis.navigator?.locks) {
+    throw new DeviceError("UNSUPPORTED", "this must be a page from HTTPS or localhost");
   }
   const name = `rejoin ${JSON.stringify([address.user, address.bucket, address.collection])}`;
   const store = await Store.open(name);
@@ -58,7 +58,7 @@ export async function openCollection<T extends object = Record<string, unknown>>
     store.close();
     view.close(error.reason === "ERASED" ? error : undefined);
   };
-  const endErased = () => end(new DeviceError("ERASED", "the collection was erased on this device; open it again"));
+  const endErased = () => end(new DeviceError("ERASED", "the collection was erased"));
   const close = () => end(new DeviceError("CLOSED", "the collection is closed"));
   const observer = {
     onOutcome: (error?: DeviceError) => view.setError(error),
@@ -103,24 +103,24 @@ export async function openCollection<T extends object = Record<string, unknown>>
     },
     subscribe(listener) {
       signal.throwIfAborted();
-      check(typeof listener === "function", "`subscribe` takes a function");
+      checkFunction(listener, "listener");
       return view.subscribe(listener);
     },
     async create(id, value) {
       const text = encode(value);
       await edit(id, "create", (shown) => {
-        if (shown !== null) throw new DeviceError("EXISTS", `"${id}" exists already; change it with \`update\``);
+        if (shown !== null) throw new DeviceError("EXISTS", `"${id}" exists already`);
         return text;
       });
     },
     async update(id, change) {
-      check(typeof change === "function", "`update` takes a function that changes the document");
+      checkFunction(change, "change");
       await edit(id, "update", (shown) => {
         if (shown === null) throw new DeviceError("NO_SUCH_KEY", `this device has no document "${id}"`);
         const draft: T = JSON.parse(shown);
         const before = JSON.stringify(draft);
         const returned: unknown = change(draft);
-        check(!(returned instanceof Promise), "the function of `update` must be synchronous");
+        check(!(returned instanceof Promise), "change", "synchronous");
         const text = encode(draft, shown);
         return JSON.stringify(draft) === before ? shown : text;
       });
@@ -141,7 +141,7 @@ export async function openCollection<T extends object = Record<string, unknown>>
     },
     async dismiss(number) {
       signal.throwIfAborted();
-      check(Number.isInteger(number), "`dismiss` takes the `number` of a refused edit");
+      check(Number.isInteger(number), "number", "the number of a refused edit");
       await store.write("strict", () => ({ dismissed: number }));
     },
     async revert(id) {

@@ -72,7 +72,7 @@ export function enqueue(entry: Entry, kind: Edit["kind"], to: string | null): En
     return { ...entry, edits: edits.with(-1, { ...last, to }) };
   }
   if (kind === "create" && edits.length >= EDITS_MAX) {
-    throw new DeviceError("QUEUE_FULL", `"${entry.id}" has ${edits.length} unsent edits; sync or revert it first`);
+    throw new DeviceError("QUEUE_FULL", `"${entry.id}" has ${edits.length} unsent edits`);
   }
   return { ...entry, edits: [...edits, { kind, to, requestId: crypto.randomUUID() }], isOutdated: true };
 }
@@ -114,7 +114,7 @@ export function revert(entry: Entry): [Entry, Refusal[]] {
     from: textBefore(entry, index),
     to,
     reason: "REVERTED",
-    message: "the edit was reverted on this device",
+    message: "the edit was reverted",
   }));
   return [{ ...entry, edits: edits.slice(0, kept) }, refusals.slice(kept)];
 }

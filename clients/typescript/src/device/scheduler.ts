@@ -7,18 +7,18 @@
 import { DeviceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import type { Server } from "./server.ts";
-import { backoffMs, sleep } from "./sleep.ts";
+import { backoffMs, sleep } from "./time.ts";
 import type { Store } from "./store.ts";
 
 /** A frozen tab can keep the lock for ever, and `sync` should not hang with it. */
 const LOCK_TIMEOUT_MS = 300_000;
 /** A waiting request that has lasted this long was served, however it has ended. */
 const SERVED_MS = 10_000;
+/** Limits the rate of requests if something answers them without waiting. */
+const EMPTY_PAGE_PAUSE_MS = 50;
 
-type Message =
-  | { kind: "written" }
-  | { kind: "warning"; id: string; text: string }
-  | { kind: "outcome"; error?: { reason: string; message: string } };
+/** A warning, the outcome of an exchange, or else the news of a write. */
+type Message = { warning?: [id: string, text: string]; outcome?: [reason: string, message: string] | [] };
 
 export interface Observer {
   /** Called after each exchange of any tab. */
@@ -47,7 +47,10 @@ export class Scheduler {
     this.#server = server;
     this.#observer = observer;
     this.#closed = closed;
-    this.#exchange = new Exchange(store, server, (id, text) => this.#announce({ kind: "warning", id, text }));
+    this.#exchange = new Exchange(store, server, (...warning) => {
+      this.#post({ warning });
+      observer.onWarning(...warning);
+    });
     this.#channel = new BroadcastChannel(name);
     this.#channel.onmessage = ({ data }: MessageEvent<Message>) => this.#receive(data);
     closed.addEventListener("abort", () => this.#channel.close());
@@ -67,7 +70,7 @@ export class Scheduler {
   }
 
   announceWrite(): void {
-    this.#post({ kind: "written" });
+    this.#post({});
   }
 
   #run(): Promise<DeviceError | undefined> {
@@ -86,7 +89,7 @@ export class Scheduler {
         (cause) => {
           if (this.#waiting === run) this.#waiting = undefined;
           this.#closed.throwIfAborted();
-          const error = DeviceError.from(cause, "SYNC_FAILED", "the exchange could not run");
+          const error = DeviceError.from(cause, "SYNC_FAILED", "the exchange failed");
           this.#report(error);
           throw error;
         },
@@ -113,25 +116,19 @@ export class Scheduler {
     }
   }
 
-  /** A page with changes is dropped, because a save may have overtaken it. */
+  /** Its pages are not stored, because a save may have overtaken them. */
   async #awaitChange(): Promise<void> {
-    const store = this.#store;
-    for (let earlyAnswers = 0; ;) {
-      const { cursor } = store.feed;
-      const startedAt = performance.now();
+    for (let { cursor } = this.#store.feed; ;) {
       const page = await this.#server.changes(cursor, true).catch((error: DeviceError) => {
         this.#report(error);
         throw error;
       });
-      if (page.changes.length > 0 || page.startsReset || page.endsReset || !page.isCaughtUp) return;
-      // An idle cursor has to advance too, or the history would leave it behind.
-      const hasAdvanced = () => store.feed.cursor === cursor && page.cursor !== cursor;
-      await store.write("relaxed", () =>
-        hasAdvanced() ? { feed: { ...store.feed, cursor: page.cursor } } : undefined,
-      );
+      if (page.changes.length > 0 || page.resets || !page.caught_up) return;
+      cursor = page.cursor;
+      // A tab may have died before it could announce an edit.
+      await this.#store.refresh();
       this.#retryLater();
-      earlyAnswers = performance.now() - startedAt > SERVED_MS ? 0 : earlyAnswers + 1;
-      if (earlyAnswers > 2) await sleep(backoffMs(0), this.#closed);
+      await sleep(EMPTY_PAGE_PAUSE_MS, this.#closed);
     }
   }
 
@@ -146,7 +143,7 @@ export class Scheduler {
   }
 
   #report(error: DeviceError | undefined): void {
-    this.#post({ kind: "outcome", error: error && { reason: error.reason, message: error.message } });
+    this.#post({ outcome: error ? [error.reason, error.message] : [] });
     this.#record(error);
   }
 
@@ -158,24 +155,17 @@ export class Scheduler {
     this.#retryLater();
   }
 
-  #announce(message: Message): void {
-    this.#post(message);
-    this.#receive(message);
-  }
-
   #post(message: Message): void {
     if (!this.#closed.aborted) this.#channel.postMessage(message);
   }
 
-  #receive(message: Message): void {
-    if (message.kind === "warning") this.#observer.onWarning(message.id, message.text);
-    else if (message.kind === "outcome") {
-      this.#record(message.error && new DeviceError(message.error.reason, message.error.message));
-    } else {
+  #receive({ warning, outcome }: Message): void {
+    if (warning) this.#observer.onWarning(...warning);
+    else if (outcome) this.#record(outcome.length === 2 ? new DeviceError(...outcome) : undefined);
+    else
       this.#store.refresh().then(
         () => this.#retryLater(),
         () => {},
       );
-    }
   }
 }

@@ -4,7 +4,7 @@
 
 import { DeviceError } from "./errors.ts";
 import type { Base, Edit } from "./queue.ts";
-import { sleep } from "./sleep.ts";
+import { sleep, withTimeout } from "./time.ts";
 
 /** The longest that a node holds a request. */
 const WAIT_MS = 30_000;
@@ -32,23 +32,18 @@ interface Read {
   context: string;
 }
 
-export interface Page {
-  /** A change without a base is a removal, unless it `hasFailed`. */
-  changes: { id: string; base?: Base; hasFailed: boolean }[];
-  startsReset: boolean;
-  endsReset: boolean;
-  cursor: string;
-  isCaughtUp: boolean;
-}
-
-interface WirePage {
-  changes?: (Read & { key?: string; deleted?: boolean; error?: unknown })[];
+/** A collection lies in one partition, so any reset is a reset of all of it. */
+export interface Page<Change = { id: string; base?: Base; error?: unknown }> {
+  /** A change with neither a base nor an error is a removal. */
+  changes: Change[];
+  /** These two are absent if they are empty. */
   resets?: number[];
   resets_done?: number[];
-  cursor?: string;
-  caught_up?: boolean;
+  cursor: string;
+  caught_up: boolean;
 }
 
+type WireChange = Read & { key?: string; error?: unknown };
 type Problem = { type?: string; reason: string; detail: string };
 type Request = { method: string; headers?: Record<string, string>; body?: string; cache?: RequestCache };
 
@@ -63,25 +58,20 @@ export class Server {
     this.#closed = closed;
   }
 
-  /** With `waits`, it only finds out whether there are changes. A collection lies in one partition, so any reset is its own. */
+  /** With `waits`, it only finds out whether there are changes. */
   async changes(cursor: string | undefined, waits = false): Promise<Page> {
     const { collection } = this.#address;
     const options = waits ? { wait: `${WAIT_MS / 1000}s`, page_size: 1 } : {};
     const request = { method: "POST", body: JSON.stringify({ collection, cursor, ...options }) };
-    const [response, page] = await this.#call<WirePage>("changes", request, waits ? WAIT_MS : 0);
-    if (typeof page?.cursor !== "string" || !Array.isArray(page.changes)) throw foreignAnswer(response);
+    const [response, page] = await this.#call<Page<WireChange>>("changes", request, waits ? WAIT_MS : 0);
+    if (!page?.cursor || !page.changes) throw foreignAnswer(response);
     const prefix = `${collection}/`;
-    return {
-      changes: page.changes.flatMap((change) => {
-        if (!change.key?.startsWith(prefix)) return [];
-        const base = change.deleted || change.error ? undefined : baseFrom(change);
-        return { id: change.key.slice(prefix.length), base, hasFailed: !base && !change.deleted };
-      }),
-      startsReset: Boolean(page.resets?.length),
-      endsReset: Boolean(page.resets_done?.length),
-      cursor: page.cursor,
-      isCaughtUp: Boolean(page.caught_up),
-    };
+    const changes = page.changes.flatMap((change) =>
+      change.key?.startsWith(prefix)
+        ? { id: change.key.slice(prefix.length), base: baseFrom(change), error: change.error }
+        : [],
+    );
+    return { ...page, changes };
   }
 
   async get(id: string): Promise<Base | undefined> {
@@ -145,9 +135,9 @@ export class Server {
 
   async #fetch(path: string, request: Request, waitMs: number): Promise<[Response, string]> {
     const { url, bucket } = this.#address;
+    const headers = { ...request.headers, Authorization: `Bearer ${await this.#token()}` };
     const timeout = AbortSignal.timeout(this.#timeoutMs + waitMs);
     const signal = AbortSignal.any([timeout, this.#closed]);
-    const headers = { ...request.headers, Authorization: `Bearer ${await this.#token()}` };
     try {
       const response = await fetch(`${url}/v1/buckets/${bucket}/${path}`, {
         ...request,
@@ -168,36 +158,25 @@ export class Server {
     const { user, token } = this.#address;
     const development = `as:app|${user}`;
     if (!token) return development;
-    const finished = new AbortController();
-    let text: string;
     try {
-      const late = sleep(TIMEOUT_MIN_MS, AbortSignal.any([finished.signal, this.#closed]));
-      text = await Promise.race([token(), late.then(() => Promise.reject("it took too long"))]);
+      const text = await withTimeout(token(), "no answer");
+      const subject = text === development ? user : subjectOf(text);
+      if (subject !== user) throw new DeviceError("WRONG_USER", `the token's sub is "${subject}", not "${user}"`);
+      return text;
     } catch (error) {
-      throw DeviceError.from(error, "NO_TOKEN", "`token` failed");
-    } finally {
-      finished.abort();
+      throw DeviceError.from(error, "NO_TOKEN", "token() has returned no JWT");
     }
-    const subject = text === development ? user : subjectOf(text);
-    if (subject === undefined) throw new DeviceError("NO_TOKEN", "`token` must return a JWT that has a `sub`");
-    if (subject !== user) throw new DeviceError("WRONG_USER", `the token belongs to "${subject}", not to "${user}"`);
-    return text;
   }
 }
 
 function baseFrom({ value, values, context }: Read): Base | undefined {
-  const texts = Array.isArray(values) ? values.map(({ value }) => value) : [value];
-  const isValid = context && texts.length > 0 && texts.every((text) => typeof text === "string");
-  return isValid ? { texts, context } : undefined;
+  const texts = value ? [value] : values?.map(({ value }) => value);
+  return texts?.length && context ? { texts, context } : undefined;
 }
 
 function subjectOf(token: string): unknown {
-  try {
-    const payload = atob((token.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/"));
-    return JSON.parse(new TextDecoder().decode(Uint8Array.from(payload, (byte) => byte.charCodeAt(0)))).sub;
-  } catch {
-    return undefined;
-  }
+  const payload = Uint8Array.fromBase64(token.split(".")[1] ?? "", { alphabet: "base64url" });
+  return JSON.parse(new TextDecoder().decode(payload)).sub;
 }
 
 function parse(text: string): unknown {

@@ -7,12 +7,11 @@
 
 import { DeviceError } from "./errors.ts";
 import type { Entry, Refusal } from "./queue.ts";
+import { withTimeout } from "./time.ts";
 
 const STORES = ["entries", "refusals", "feed", "log"];
 /** A tab that has missed more writes than this reads everything again. */
 const LOG_LENGTH = 256;
-/** A frozen tab can block the removal of a database, and with it every later request to open it. */
-const BLOCKED_TIMEOUT_MS = 30_000;
 
 export interface Feed {
   cursor?: string;
@@ -170,11 +169,11 @@ function result<T>(request: IDBRequest<T>): Promise<T> {
   });
 }
 
+/** A frozen tab can block the removal of a database, and with it every later request to open it. */
 function unlessBlocked<T>(request: IDBRequest<T>): Promise<T> {
-  const { promise, resolve, reject } = Promise.withResolvers<T>();
-  const timer = setTimeout(() => reject(storageError("another tab blocks the database; close it")), BLOCKED_TIMEOUT_MS);
-  result(request).then(resolve, reject);
-  return promise.finally(() => clearTimeout(timer));
+  return withTimeout(result(request), "another tab blocks it").catch((error) => {
+    throw storageError(error);
+  });
 }
 
 function storageError(cause: unknown): DeviceError {

@@ -1,8 +1,10 @@
-// Pauses between attempts.
+// Pauses between attempts, and a limit on what the browser or the application may leave unanswered.
 
 /** The first retry is quick, because most failures are one broken connection. */
 const BACKOFF_MIN_MS = 500;
 const BACKOFF_MAX_MS = 30_000;
+/** Enough for a token to be renewed over a slow link. */
+const LOCAL_TIMEOUT_MS = 30_000;
 
 /** Ends early, without an error, when the signal aborts. */
 export function sleep(ms: number, signal: AbortSignal): Promise<void> {
@@ -20,4 +22,13 @@ export function sleep(ms: number, signal: AbortSignal): Promise<void> {
 /** The jitter keeps the devices of a restarted node from returning all at once. */
 export function backoffMs(failures: number): number {
   return Math.min(BACKOFF_MIN_MS * 2 ** failures, BACKOFF_MAX_MS) * (0.5 + Math.random() / 2);
+}
+
+export function withTimeout<T>(promise: T | Promise<T>, message: string): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new Error(message)), LOCAL_TIMEOUT_MS);
+    Promise.resolve(promise)
+      .then(resolve, reject)
+      .finally(() => clearTimeout(timer));
+  });
 }
