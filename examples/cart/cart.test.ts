@@ -105,7 +105,7 @@ test("an edit that breaks the budget after a merge is shown until it is dismisse
   await anna.getByLabel("Work offline").uncheck();
   for (const page of [anna, ben]) await shows(page, "Saved", ["2 × Coffee", "1 × Eggs", "1 × Milk"]);
   await anna.reload();
-  await anna.getByText("the cart would cost more than €30").waitFor();
+  await anna.getByText("the cart would cost more than €30", { exact: true }).waitFor();
   assert.deepEqual(await anna.locator(".refusal td").allTextContents(), ["Cheese", "0 → 1"]);
   assert.equal(await ben.locator(".refusal").count(), 0);
 

@@ -65,7 +65,8 @@ export function showRefusals(refusals: Refused<Cart>[], dismiss: (number: number
       const [before, after] = [from?.[sku] ?? 0, to?.[sku] ?? 0];
       if (before !== after) find("tbody", card).append(row(name, `${before} → ${after}`));
     }
-    find("p", card).textContent = message;
+    // A node puts its own words before those of the validator, and the script's line after them.
+    find("p", card).textContent = /: rule: (.*) \(/.exec(message)?.[1] ?? message;
     find("button", card).addEventListener("click", () => dismiss(number));
     return card;
   });
