@@ -98,7 +98,8 @@ def access(rule):
         "admin": "`admin`",
     }[rule.name.partition(":")[0]]
     audited = " Audited." if "audited: true" in rule.name else ""
-    return f"Access: {needs}.{audited} {prose(rule.comment)}".strip()
+    users = " End users may call it." if "users: true" in rule.name else ""
+    return f"Access: {needs}.{audited}{users} {prose(rule.comment)}".strip()
 
 
 def service_blocks(service, types):

@@ -32,13 +32,15 @@ const STANDARD_METHODS: [(&str, &str); 4] = [
 ];
 
 /// Requests whose scope is more than their fields `bucket` and `plugin`; `request_scope.rs` implements it for them.
-const SCOPES_BY_HAND: [&str; 12] = [
+const SCOPES_BY_HAND: [&str; 14] = [
     "AcceptLossRequest",
     "ApplyPlanRequest",
     "ApplyRequest",
     "ChangeRequest",
+    "ChangesRequest",
     "CreateBucketRequest",
     "DeleteRequest",
+    "GetRequest",
     "InboxResolveRequest",
     "PutRequest",
     "ReadPluginRequest",
@@ -120,6 +122,7 @@ struct Rule {
     need: String,
     also: Vec<&'static str>,
     is_audited: bool,
+    is_for_users: bool,
 }
 
 impl Rule {
@@ -128,6 +131,7 @@ impl Rule {
             need: need.to_owned(),
             also: Vec::new(),
             is_audited: false,
+            is_for_users: false,
         }
     }
 
@@ -139,6 +143,7 @@ impl Rule {
         for (field, value) in option.fields() {
             match (field.name(), value) {
                 ("audited", Value::Bool(is_audited)) => rule.is_audited = *is_audited,
+                ("users", Value::Bool(is_for_users)) => rule.is_for_users = *is_for_users,
                 ("also", Value::List(roles)) => {
                     rule.also = roles.iter().map(role).collect::<Result<_, _>>()?;
                 }
@@ -155,7 +160,8 @@ impl Rule {
         let (need, also) = (&self.need, self.also.join(", "));
         let noted = if self.is_audited { "Yes" } else { "No" };
         format!(
-            "Rule {{ path: {path:?}, need: Requirement::{need}, also: &[{also}], noted: AuditLevel::{noted} }},\n"
+            "Rule {{ path: {path:?}, need: Requirement::{need}, also: &[{also}], noted: AuditLevel::{noted}, is_for_users: {} }},\n",
+            self.is_for_users
         )
     }
 }

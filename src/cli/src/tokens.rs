@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use rejoin_client::token::BearerToken;
 use rejoin_core::limits::access::{ACCESS_FILE_BYTES_MAX, CREDENTIAL_BYTES_MAX};
 use rejoin_security::access_list::{AccessList, check_name};
+use rejoin_security::access_reading::AccessSources;
 use rejoin_security::rfc3339;
 use rejoin_security::secret::Secret;
 use rejoin_security::tokens::TokenText;
@@ -95,7 +96,8 @@ pub fn write(out: &Path, token: &TokenText) -> anyhow::Result<()> {
 
 fn check(file: &Path, format: Format) -> anyhow::Result<()> {
     let bytes = read(file, ACCESS_FILE_BYTES_MAX)?;
-    let list = AccessList::parse(&bytes).with_context(|| file.display().to_string())?;
+    let mut list = AccessList::parse(&bytes).with_context(|| file.display().to_string())?;
+    AccessSources::default().load_keys(&mut list, file)?;
     format.print(&CheckView::new(&list));
     Ok(())
 }
@@ -103,7 +105,8 @@ fn check(file: &Path, format: Format) -> anyhow::Result<()> {
 views! {
     struct CheckView from (list: &AccessList) {
         callers: usize = list.callers(),
-    } => "{callers} callers; the file is valid"
+        issuers: usize = list.issuers.len(),
+    } => "{callers} callers and {issuers} issuers; the file is valid"
 }
 
 /// At most one byte more than the limit.

@@ -165,6 +165,10 @@ impl Layout {
         self.has(Self::takes_latest)
     }
 
+    pub fn has_sum(&self) -> bool {
+        self.has(|part| *part == Self::Sum)
+    }
+
     pub fn has_whole(&self) -> bool {
         self.has(|part| *part == Self::Whole)
     }

@@ -5,41 +5,31 @@
 //! Invariant: an invalid file changes nothing, and a valid file applies from the next request, also on open connections and
 //! streams.
 
-use crate::access_list::{AccessChanges, AccessList, AccessListError};
+use crate::access_list::{AccessChanges, AccessList};
+use crate::access_reading::{AccessError, AccessSources};
 use crate::audit::{Audit, AuditError, AuditEvent, AuditLine, shown};
 use crate::caller::{AccessRefusal, Attempt, Caller, Proof};
 use crate::connection::ConnectionInfo;
 use crate::rejected_connections::RejectedConnections;
 use crate::rfc3339;
-use crate::roles::Rights;
+use crate::roles::{Rights, Role};
 use crate::tokens::TokenHash;
-use rejoin_core::limits::access::{ACCESS_FILE_BYTES_MAX, AUDIT_NAMES_MAX, CREDENTIAL_BYTES_MAX};
+use crate::users::allowance::{UserAllowances, UserTurn};
+use crate::users::fetched::KeyNews;
+use crate::users::issuer::{TokenIssuer, user_name};
+use crate::users::logins::Logins;
+use crate::users::token::unverified_claim;
+use rejoin_core::limits::access::{AUDIT_NAMES_MAX, CREDENTIAL_BYTES_MAX};
 use rejoin_system::supervisor::Supervisor;
-use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use url::Url;
 
-/// Why an access file is not in force.
-#[derive(Debug, thiserror::Error)]
-pub enum AccessError {
-    #[error("the access file {file}: {source}")]
-    Read { file: PathBuf, source: io::Error },
-    #[error("the access file {file}: it is writable by other users; use `chmod go-w`")]
-    Writable { file: PathBuf },
-    #[error("the access file {file}: {source}")]
-    Wrong {
-        file: PathBuf,
-        source: AccessListError,
-    },
-    #[error("the audit log {file} cannot be written, so all changes are refused: {why}")]
-    Audit { file: PathBuf, why: String },
-}
+/// Begins the names of users in development, as it does in the manual.
+const DEVELOPMENT_ISSUER: &str = "app";
 
 /// The result of one check of the access file.
 #[derive(Debug)]
@@ -56,6 +46,8 @@ pub struct Access {
     pub audit: Option<Audit>,
     pub strangers: RejectedConnections,
     pub is_for_development: bool,
+    pub logins: Logins,
+    allowances: Arc<UserAllowances>,
     /// Indexed like `AccessRefusal::REASONS`.
     denied: [AtomicU64; AccessRefusal::REASONS.len()],
     looks_failed: AtomicU64,
@@ -73,8 +65,7 @@ struct Watched {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// The hash of the file's bytes, or of the error if it could not be read.
-    sum: Vec<u8>,
+    sources: AccessSources,
     /// Lines to write when the audit log is writable again.
     untold: Vec<AuditLine>,
 }
@@ -103,10 +94,7 @@ impl Access {
         let access = Self {
             watched,
             audit: log,
-            strangers: RejectedConnections::default(),
-            is_for_development: false,
-            denied: Default::default(),
-            looks_failed: AtomicU64::new(0),
+            ..Self::for_everybody()
         };
         if let (Some(watched), Some(log), Some(path)) = (&access.watched, &access.audit, audit) {
             let line = watched.line(&watched.access_list().changes_since(&AccessList::default()));
@@ -123,6 +111,8 @@ impl Access {
             audit: None,
             strangers: RejectedConnections::default(),
             is_for_development: false,
+            logins: Logins::default(),
+            allowances: Arc::default(),
             denied: Default::default(),
             looks_failed: AtomicU64::new(0),
         }
@@ -153,7 +143,12 @@ impl Access {
         let Some(watched) = &self.watched else {
             let header = authorization.next().filter(|_| self.takes_names_on_trust());
             let name = header.and_then(claimed_name).unwrap_or_default();
-            return Ok(of(name.into(), Proof::Nothing));
+            let proof = if name.contains('|') {
+                Proof::User(None)
+            } else {
+                Proof::Nothing
+            };
+            return Ok(of(name, proof));
         };
         let access_list = watched.access_list();
         let (header, another) = (authorization.next(), authorization.next());
@@ -162,9 +157,19 @@ impl Access {
         }
         match (header, &connection.certificate) {
             (Some(header), _) => {
-                let hash = bearer(header).ok_or(AccessRefusal::UnknownToken)?;
-                let name = access_list.holder(&hash, rfc3339::now_ms())?;
-                Ok(of(name, Proof::Token(hash)))
+                let text = token_in(header).ok_or(AccessRefusal::UnknownToken)?;
+                let issuers = &access_list.issuers;
+                match listed_holder(text, &access_list) {
+                    Err(AccessRefusal::UnknownToken)
+                        if !issuers.is_empty() && text.contains(&b'.') =>
+                    {
+                        let token = self.logins.verify(text, issuers)?;
+                        let issuer = self.logins.issuer_of(&token, issuers)?;
+                        let name = user_name(&issuer.name, token.text("sub"))?;
+                        Ok(of(name, Proof::User(Some(token))))
+                    }
+                    listed => listed.map(|(name, hash)| of(name, Proof::Token(hash))),
+                }
             }
             (None, Some(name)) => match access_list.rights(name) {
                 Some(_) => Ok(of(name.as_str().into(), Proof::Certificate)),
@@ -180,12 +185,15 @@ impl Access {
         caller: &Caller,
         judge: impl FnOnce(&Rights) -> T,
     ) -> Result<T, AccessRefusal> {
+        if let Proof::User(_) = caller.proof {
+            return Err(AccessRefusal::NotForUsers);
+        }
         let Some(watched) = &self.watched else {
             return Ok(judge(&Rights::of_admin()));
         };
         let access_list = watched.access_list();
         let unknown = match &caller.proof {
-            Proof::Nothing => return Err(AccessRefusal::NoCredential),
+            Proof::Nothing | Proof::User(_) => return Err(AccessRefusal::NoCredential),
             Proof::Certificate => AccessRefusal::UnknownCertificate,
             Proof::Token(hash) => match access_list.holder(hash, rfc3339::now_ms())? == caller.name
             {
@@ -197,9 +205,62 @@ impl Access {
         access_list.rights(&caller.name).map(judge).ok_or(unknown)
     }
 
-    /// The names of the callers that have such rights. None without an access file.
-    pub fn callers_with(&self, wanted: impl Fn(&Rights) -> bool) -> Option<BTreeSet<Arc<str>>> {
-        Some(self.watched.as_ref()?.access_list().callers_with(wanted))
+    /// Counts a request of an end user. None for any other caller.
+    pub fn begin_turn(&self, caller: &Caller) -> Result<Option<UserTurn>, AccessRefusal> {
+        let rate = match &caller.proof {
+            Proof::User(Some(token)) => self.with_issuers(|issuers| {
+                (self.logins.issuer_of(token, issuers)).map(|it| it.requests_per_second)
+            })?,
+            Proof::User(None) => u32::MAX,
+            _ => return Ok(None),
+        };
+        Ok(Some(self.allowances.begin(&caller.name, rate)?))
+    }
+
+    /// Whether an end user now has the role in this collection. Without one: whether the issuer has any such grant for the bucket.
+    pub fn permits_user(
+        &self,
+        caller: &Caller,
+        role: Role,
+        bucket: &str,
+        collection: Option<&[u8]>,
+    ) -> Result<bool, AccessRefusal> {
+        let Proof::User(Some(token)) = &caller.proof else {
+            return Ok(caller.proof == Proof::User(None));
+        };
+        self.with_issuers(|issuers| {
+            let mut grants = self.logins.issuer_of(token, issuers)?.grants.iter();
+            Ok(grants.any(|grant| {
+                grant.gives(role, bucket) && collection.is_none_or(|it| grant.covers(it, token))
+            }))
+        })
+    }
+
+    /// Asks for the keys that the token in this header needs.
+    pub fn want_keys(&self, header: &[u8]) -> Option<KeyNews> {
+        self.with_issuers(|issuers| self.logins.want_keys(token_in(header)?, issuers))
+    }
+
+    pub fn keys_urls(&self) -> Vec<Url> {
+        self.with_issuers(|all| {
+            all.iter()
+                .filter_map(TokenIssuer::keys_url)
+                .cloned()
+                .collect()
+        })
+    }
+
+    fn with_issuers<T>(&self, read: impl FnOnce(&[TokenIssuer]) -> T) -> T {
+        let list = self.watched.as_ref().map(Watched::access_list);
+        read(list.as_ref().map_or(&[], |list| &list.issuers))
+    }
+
+    /// The names of those who may write to a bucket, without the administrators. None if there is no list: it may be anybody, or users.
+    pub fn writers_of(&self, bucket: &str) -> Option<BTreeSet<Arc<str>>> {
+        let list = self.watched.as_ref()?.access_list();
+        let mut grants = list.issuers.iter().flat_map(|issuer| &issuer.grants);
+        let has_users = grants.any(|grant| grant.gives(Role::Write, bucket));
+        (!has_users).then(|| list.callers_with(|it| !it.is_admin && it.may(Role::Write, bucket)))
     }
 
     /// Counts and logs a refused request.
@@ -208,7 +269,10 @@ impl Access {
         if let Some(place) = reasons.position(|reason| *reason == refusal.reason()) {
             self.denied[place].fetch_add(1, Ordering::Relaxed);
         }
-        if let Some(audit) = &self.audit {
+        // One user who is over the rate would otherwise crowd out the lines about everybody else.
+        if let Some(audit) = &self.audit
+            && !matches!(refusal, AccessRefusal::Excess(_))
+        {
             audit.refused(AuditLine::refused(refusal, attempt));
         }
     }
@@ -237,17 +301,13 @@ impl Access {
             return Look::Same;
         };
         let mut seen = watched.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let read = read(&watched.file);
-        let sum = sum_of(&read);
-        let look = match sum == seen.sum {
-            true => Look::Same,
-            false => {
-                let (look, line) = watched.take(read, &self.looks_failed);
-                seen.untold.push(line);
-                look
-            }
-        };
-        seen.sum = sum;
+        let mut look = Look::Same;
+        if seen.sources.have_changed() {
+            let loaded = seen.sources.load(&watched.file);
+            let (taken, line) = watched.take(loaded, &self.looks_failed);
+            seen.untold.push(line);
+            look = taken;
+        }
         match &self.audit {
             Some(audit) => seen
                 .untold
@@ -262,17 +322,13 @@ impl Access {
 
 impl Watched {
     fn read(file: &Path) -> Result<Self, AccessError> {
-        let read = read(file);
-        let sum = sum_of(&read);
-        let access_list = access_list_of(file, read)?;
+        let mut seen = Seen::default();
+        let access_list = seen.sources.load(file)?;
         Ok(Self {
             file: file.to_owned(),
             access_list: RwLock::new(Arc::new(access_list)),
             is_broken: AtomicBool::new(false),
-            seen: Mutex::new(Seen {
-                sum,
-                untold: Vec::new(),
-            }),
+            seen: Mutex::new(seen),
         })
     }
 
@@ -285,8 +341,12 @@ impl Watched {
         )
     }
 
-    fn take(&self, read: io::Result<Vec<u8>>, failed: &AtomicU64) -> (Look, AuditLine) {
-        match access_list_of(&self.file, read) {
+    fn take(
+        &self,
+        loaded: Result<AccessList, AccessError>,
+        failed: &AtomicU64,
+    ) -> (Look, AuditLine) {
+        match loaded {
             Ok(access_list) => {
                 let line = self.line(&access_list.changes_since(&self.access_list()));
                 *self
@@ -353,54 +413,25 @@ fn of_audit(path: &Path, why: &impl ToString) -> AccessError {
     }
 }
 
-/// Reads the file, up to one byte over the size limit. Returns a distinct error if other users may write it.
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let file = File::open(path)?;
-    if file.metadata()?.mode() & 0o022 != 0 {
-        return Err(io::ErrorKind::PermissionDenied.into());
+fn listed_holder(text: &[u8], list: &AccessList) -> Result<(Arc<str>, TokenHash), AccessRefusal> {
+    if text.len() > CREDENTIAL_BYTES_MAX {
+        return Err(AccessRefusal::UnknownToken);
     }
-    let mut bytes = Vec::new();
-    file.take(ACCESS_FILE_BYTES_MAX as u64 + 1)
-        .read_to_end(&mut bytes)?;
-    Ok(bytes)
+    let hash = TokenHash::of(text);
+    Ok((list.holder(&hash, rfc3339::now_ms())?, hash))
 }
 
-fn sum_of(read: &io::Result<Vec<u8>>) -> Vec<u8> {
-    match read {
-        Ok(bytes) => Sha256::digest(bytes).to_vec(),
-        Err(error) => error.to_string().into_bytes(),
+/// The name in `as:NAME`, or that of the user in a login's token. Any other token may be a secret, and names nobody.
+fn claimed_name(header: &[u8]) -> Option<Arc<str>> {
+    let text = token_in(header)?;
+    match str::from_utf8(text).ok()?.strip_prefix("as:") {
+        Some(name) => (text.len() <= CREDENTIAL_BYTES_MAX).then(|| name.into()),
+        None => user_name(DEVELOPMENT_ISSUER, &unverified_claim(text, "sub").ok()?).ok(),
     }
 }
 
-fn access_list_of(file: &Path, read: io::Result<Vec<u8>>) -> Result<AccessList, AccessError> {
-    let file = file.to_owned();
-    match read {
-        Ok(bytes) => {
-            AccessList::parse(&bytes).map_err(|source| AccessError::Wrong { file, source })
-        }
-        // The kernel gives such an error a number; ours has none.
-        Err(source)
-            if source.kind() == io::ErrorKind::PermissionDenied
-                && source.raw_os_error().is_none() =>
-        {
-            Err(AccessError::Writable { file })
-        }
-        Err(source) => Err(AccessError::Read { file, source }),
-    }
-}
-
-/// The hash of the token in `Bearer <token>`; none if the header is anything else.
-fn bearer(header: &[u8]) -> Option<TokenHash> {
-    token_in(header).map(TokenHash::of)
-}
-
-/// Any other token may be a secret, and names nobody.
-fn claimed_name(header: &[u8]) -> Option<&str> {
-    str::from_utf8(token_in(header)?).ok()?.strip_prefix("as:")
-}
-
+/// The token in `Bearer <token>`.
 fn token_in(header: &[u8]) -> Option<&[u8]> {
     let (scheme, token) = header.split_at_checked("Bearer ".len())?;
-    let is_bearer = header.len() <= CREDENTIAL_BYTES_MAX && scheme.eq_ignore_ascii_case(b"Bearer ");
-    is_bearer.then(|| token.trim_ascii())
+    (scheme.eq_ignore_ascii_case(b"Bearer ")).then(|| token.trim_ascii())
 }

@@ -7,6 +7,7 @@
 use crate::rfc3339;
 use crate::roles::{Buckets, Grant, Role};
 use crate::tokens::TokenHash;
+use crate::users::issuer::IssuerTable;
 use rejoin_core::limits::access::CALLER_BYTES_MAX;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -18,6 +19,8 @@ use toml::Spanned;
 pub struct AccessFile {
     #[serde(default)]
     pub callers: BTreeMap<String, Spanned<CallerTable>>,
+    #[serde(default)]
+    pub issuers: BTreeMap<String, Spanned<IssuerTable>>,
 }
 
 /// One caller.

@@ -1,4 +1,4 @@
-//! The content of an access file, validated as a whole: callers, the hashes of their tokens, and their rights.
+//! The content of an access file, validated as a whole: callers, the hashes of their tokens, their rights, and the issuers of users.
 //!
 //! ```toml
 //! [callers.shop]
@@ -15,6 +15,8 @@ use crate::access_file::{AccessFile, CallerTable};
 use crate::caller::AccessRefusal;
 use crate::roles::Rights;
 use crate::tokens::{TokenHash, without_tokens};
+use crate::users::issuer::{IssuerTable, TokenIssuer};
+use crate::users::limits::ISSUERS_MAX;
 use rejoin_core::limits::access::{
     ACCESS_FILE_BYTES_MAX, CALLERS_MAX, GRANTS_PER_CALLER_MAX, TOKENS_PER_CALLER_MAX,
 };
@@ -29,6 +31,7 @@ pub struct AccessList {
     callers: BTreeMap<Arc<str>, Entry>,
     /// Keyed by hash prefix; a match requires the whole hash, compared in constant time.
     tokens: BTreeMap<u64, Vec<Known>>,
+    pub issuers: Vec<TokenIssuer>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -86,15 +89,30 @@ impl AccessList {
                 what: without_tokens(error.message()).replace('\n', " "),
             })?;
         let mut access_list = Self::default();
+        let wrong = |(at, what): (usize, String)| AccessListError::Wrong {
+            line: line_of(bytes, at),
+            what: without_tokens(&what),
+        };
         for (name, table) in file.callers {
             let at = table.span().start;
-            let entered = access_list.enter(&name, table.into_inner(), at);
-            entered.map_err(|(at, what)| AccessListError::Wrong {
-                line: line_of(bytes, at),
-                what: without_tokens(&what),
-            })?;
+            (access_list.enter(&name, table.into_inner(), at)).map_err(wrong)?;
+        }
+        for (name, table) in file.issuers {
+            let at = table.span().start;
+            let entered = access_list.enter_issuer(name, table.into_inner());
+            entered.map_err(|what| wrong((at, what)))?;
         }
         Ok(access_list)
+    }
+
+    fn enter_issuer(&mut self, name: String, table: IssuerTable) -> Result<(), String> {
+        check_name(&name)?;
+        if self.issuers.len() == ISSUERS_MAX {
+            return Err(format!("too many issuers; the limit is {ISSUERS_MAX}"));
+        }
+        let issuer = TokenIssuer::new(name, table, &self.issuers)?;
+        self.issuers.push(issuer);
+        Ok(())
     }
 
     fn enter(&mut self, name: &str, table: CallerTable, at: usize) -> Result<(), (usize, String)> {
@@ -183,25 +201,32 @@ impl AccessList {
         self.callers.len()
     }
 
-    /// The differences from an earlier access list.
+    /// The differences from an earlier access list. An issuer is named as its users are, as in `app|*`.
     pub fn changes_since(&self, before: &Self) -> AccessChanges {
-        let names = |here: &Self, is_wanted: &dyn Fn(&Arc<str>, &Entry) -> bool| {
-            let wanted = here
-                .callers
-                .iter()
-                .filter(|(name, entry)| is_wanted(name, entry));
-            wanted.map(|(name, _)| name.to_string()).collect()
-        };
-        AccessChanges {
-            added: names(self, &|name, _| !before.callers.contains_key(name)),
-            removed: names(before, &|name, _| !self.callers.contains_key(name)),
-            changed: names(self, &|name, entry| {
-                before
-                    .callers
-                    .get(name)
-                    .is_some_and(|before| before != entry)
-            }),
+        let mut changes = AccessChanges::default();
+        let [callers, earlier] = [self, before].map(|it| {
+            BTreeMap::from_iter(it.callers.iter().map(|(name, it)| (name.to_string(), it)))
+        });
+        changes.note(&callers, &earlier);
+        let [issuers, earlier] = [self, before].map(|it| {
+            BTreeMap::from_iter(it.issuers.iter().map(|it| (format!("{}|*", it.name), it)))
+        });
+        changes.note(&issuers, &earlier);
+        changes
+    }
+}
+
+impl AccessChanges {
+    fn note<T: PartialEq>(&mut self, now: &BTreeMap<String, T>, before: &BTreeMap<String, T>) {
+        for (name, entry) in now {
+            match before.get(name) {
+                None => self.added.push(name.clone()),
+                Some(earlier) if earlier != entry => self.changed.push(name.clone()),
+                Some(_) => {}
+            }
         }
+        let gone = before.keys().filter(|name| !now.contains_key(*name));
+        self.removed.extend(gone.cloned());
     }
 }
 

@@ -4,6 +4,8 @@
 
 use crate::roles::Role;
 use crate::tokens::TokenHash;
+use crate::users::allowance::UserExcess;
+use crate::users::token::{LoginFault, UserToken};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -14,6 +16,8 @@ pub enum Proof {
     Nothing,
     Token(TokenHash),
     Certificate,
+    /// An end user. In development, a node without an access file takes the name on trust.
+    User(Option<Arc<UserToken>>),
 }
 
 impl Proof {
@@ -23,6 +27,7 @@ impl Proof {
             Self::Nothing => "nothing",
             Self::Token(_) => "token",
             Self::Certificate => "certificate",
+            Self::User(_) => "login",
         }
     }
 }
@@ -85,6 +90,19 @@ pub enum AccessRefusal {
     NoBusiness { bucket: String },
     #[error("this needs the role `admin`; ask whoever runs the cluster for it")]
     NotAdmin,
+    #[error(transparent)]
+    Login(#[from] LoginFault),
+    #[error("an end user may only get, save and delete documents, and follow their changes")]
+    NotForUsers,
+    #[error("an end user's request may carry only {0}")]
+    OptionNotForUsers(&'static str),
+    #[error(
+        "the token does not grant `{}` in this collection of the bucket {bucket}; a key's collection is its part before the bucket's `collection_separator`",
+        role.name()
+    )]
+    NoCollection { role: Role, bucket: String },
+    #[error(transparent)]
+    Excess(#[from] UserExcess),
 }
 
 fn of_bucket(bucket: &Option<String>) -> String {
@@ -101,24 +119,29 @@ impl AccessRefusal {
             Self::NoCredential => "NO_CREDENTIAL",
             Self::UnknownToken => "UNKNOWN_TOKEN",
             Self::SeveralTokens => "SEVERAL_TOKENS",
-            Self::ExpiredToken => "EXPIRED_TOKEN",
+            Self::ExpiredToken | Self::Login(LoginFault::Expired) => "EXPIRED_TOKEN",
             Self::UnknownCertificate => "UNKNOWN_CERTIFICATE",
-            Self::NoRole { .. } | Self::NoBusiness { .. } | Self::NotAdmin => "NOT_PERMITTED",
+            Self::Login(LoginFault::Invalid(_) | LoginFault::UnknownKey) => "INVALID_TOKEN",
+            Self::Login(LoginFault::NoKeys) => "NO_ISSUER_KEYS",
+            Self::Excess(_) => "RATE_LIMITED",
+            Self::NoRole { .. }
+            | Self::NoBusiness { .. }
+            | Self::NotAdmin
+            | Self::NotForUsers
+            | Self::OptionNotForUsers(_)
+            | Self::NoCollection { .. } => "NOT_PERMITTED",
         }
     }
 
     /// Whether the caller is unknown, rather than known and without the role.
     pub fn is_of_identity(&self) -> bool {
-        !matches!(
-            self,
-            Self::NoRole { .. } | Self::NoBusiness { .. } | Self::NotAdmin
-        )
+        !matches!(self.reason(), "NOT_PERMITTED" | "RATE_LIMITED")
     }
 
     /// The role that is missing; none where the caller is unknown.
     pub fn role(&self) -> Option<&'static str> {
         match self {
-            Self::NoRole { role, .. } => Some(role.name()),
+            Self::NoRole { role, .. } | Self::NoCollection { role, .. } => Some(role.name()),
             Self::NoBusiness { .. } => Some("any"),
             Self::NotAdmin => Some("admin"),
             _ => None,
@@ -129,18 +152,21 @@ impl AccessRefusal {
     pub fn bucket(&self) -> Option<&str> {
         match self {
             Self::NoRole { bucket, .. } => bucket.as_deref(),
-            Self::NoBusiness { bucket } => Some(bucket),
+            Self::NoBusiness { bucket } | Self::NoCollection { bucket, .. } => Some(bucket),
             _ => None,
         }
     }
 
     /// All reasons, for counting.
-    pub const REASONS: [&'static str; 6] = [
+    pub const REASONS: [&'static str; 9] = [
         "NO_CREDENTIAL",
         "UNKNOWN_TOKEN",
         "SEVERAL_TOKENS",
         "EXPIRED_TOKEN",
         "UNKNOWN_CERTIFICATE",
         "NOT_PERMITTED",
+        "INVALID_TOKEN",
+        "NO_ISSUER_KEYS",
+        "RATE_LIMITED",
     ];
 }

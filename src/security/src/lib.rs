@@ -11,6 +11,7 @@
 pub mod access;
 mod access_file;
 pub mod access_list;
+pub mod access_reading;
 pub mod audit;
 pub mod authority;
 pub mod caller;
@@ -31,4 +32,5 @@ pub mod tls;
 pub mod tokens;
 pub mod transport;
 pub mod trust;
+pub mod users;
 pub mod verifier;

@@ -71,6 +71,7 @@ pub struct Rule {
     /// Further roles that it needs in the request's bucket.
     pub also: &'static [Role],
     pub noted: AuditLevel,
+    pub is_for_users: bool,
 }
 
 #[cfg(test)]

@@ -156,9 +156,13 @@ reasons! {
         NoCredential = "NO_CREDENTIAL", [Unauthenticated], [NotStored], "The request has no token and no client certificate.", "Send [one of them](security.md#tokens-and-roles).";
         UnknownToken = "UNKNOWN_TOKEN", [Unauthenticated], [NotStored], "The token is not in this node's access file.", "Check the token, and that all nodes have the same file.";
         ExpiredToken = "EXPIRED_TOKEN", [Unauthenticated], [NotStored], "The token has expired.", "Get a new one.";
+        InvalidToken = "INVALID_TOKEN", [Unauthenticated], [NotStored], "An [end user's token](reference/devices.md) fails the check that the message names.", "Get a new token, or correct the issuer in the access file.";
+        NoIssuerKeys = "NO_ISSUER_KEYS", [Unavailable], [NotStored], Elsewhere, "The node has never been able to fetch the keys of the token's issuer.", "Retry. The node's log says why `keys_url` fails.";
+        RateLimited = "RATE_LIMITED", [ResourceExhausted], [NotStored], Later, "An end user has exceeded the issuer's `requests_per_second`, or has too many open requests.", "Retry after a pause.";
+        BucketNotGuarded = "BUCKET_NOT_GUARDED", [FailedPrecondition], [NotStored], "End users write only to a bucket that merges edits, enforces a validator of the level `stored`, and keeps request ids for 30 days.", "Change the setting that the message names.";
         SeveralTokens = "SEVERAL_TOKENS", [Unauthenticated], [NotStored], "The request has more than one `authorization` header.", "Send one.";
         UnknownCertificate = "UNKNOWN_CERTIFICATE", [Unauthenticated], [NotStored], "The certificate's name is not in the access file.", "Add the caller.";
-        NotPermitted = "NOT_PERMITTED", [PermissionDenied], [NotStored], "The caller lacks a role. The metadata has `role` and `bucket`.", "Add the grant.";
+        NotPermitted = "NOT_PERMITTED", [PermissionDenied], [NotStored], "The caller lacks a role, or is an end user and has asked for another collection, method or option. The metadata has `role` and `bucket`.", "Add the grant.";
         NoRule = "NO_RULE", [PermissionDenied], [NotStored], "The method has no access rule, so nobody may call it.", "Check the method's name.";
         Audit = "AUDIT", [Unavailable], [NotStored], Elsewhere, "The request must be audited, and the audit log cannot be written.", "Free space for the log, or use another node.";
     }

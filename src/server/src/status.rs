@@ -18,6 +18,7 @@ use rejoin_core::replica::storage::StorageError;
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_security::audit::AuditError;
 use rejoin_security::caller::AccessRefusal;
+use rejoin_security::users::token::LoginFault;
 use rejoin_wire::bucket::PropertiesDecodeError;
 use rejoin_wire::key_value::RequestDecodeError;
 use rejoin_wire::keys::PageDecodeError;
@@ -615,9 +616,11 @@ pub fn not_now(reason: Reason, error: impl ToString) -> Status {
 
 /// A caller that is unknown, or lacks the role; `role` and `bucket` are machine-readable details.
 pub fn of_refusal(refusal: &AccessRefusal) -> Status {
-    let code = match refusal.is_of_identity() {
-        true => Code::Unauthenticated,
-        false => Code::PermissionDenied,
+    let code = match refusal {
+        AccessRefusal::Login(LoginFault::NoKeys) => Code::Unavailable,
+        AccessRefusal::Excess(_) => Code::ResourceExhausted,
+        _ if refusal.is_of_identity() => Code::Unauthenticated,
+        _ => Code::PermissionDenied,
     };
     let facts = [
         ("outcome", Some(Outcome::NotStored.as_str())),

@@ -23,7 +23,7 @@ use rejoin_core::owned_bytes::OwnedBytes;
 use std::fmt::Display;
 
 /// Begins the request ids that clients add by themselves. Otherwise every operation and save would need a majority.
-const AUTOMATIC_ID_PREFIX: &str = "auto:";
+pub const AUTOMATIC_ID_PREFIX: &str = "auto:";
 
 /// Why a client's request was refused before anything was asked.
 #[derive(Debug, thiserror::Error)]

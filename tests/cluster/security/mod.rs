@@ -3,3 +3,4 @@
 pub mod access;
 pub mod past_values;
 pub mod transport;
+pub mod users;

@@ -136,6 +136,7 @@ mod tests {
                     proof: Proof::Nothing,
                     remote: None,
                 },
+                user: None,
             }),
             rule: rule("/rejoin.v1.Buckets/Create"),
             request: "r-1".into(),

@@ -15,6 +15,7 @@ use crate::telemetry::otlp::spans::{RequestSpan, SpanSubject};
 use futures_util::stream::BoxStream;
 use rejoin_security::audit::AuditLine;
 use rejoin_wire::proto::v1 as proto;
+use std::time::Instant;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
@@ -59,7 +60,10 @@ where
     F: Future<Output = Result<Response<R>, Status>>,
 {
     let permission = Permission::of(&request)?;
-    permission.named(guarded(&permission, request, serve).await)
+    let read_at = permission.is_user().then(Instant::now);
+    let outcome = guarded(&permission, request, serve).await;
+    read_at.inspect(|read_at| permission.on_answer(*read_at));
+    permission.named(outcome)
 }
 
 /// Serves a request if its caller may send it, within its span and between its audit lines.

@@ -6,13 +6,19 @@
 
 use super::request_scope::RequestScope;
 use super::request_trace::say_name;
+use super::rules::is_read_only;
+use super::user_request::{UserRequest, check_guarded};
 use crate::status;
+use rejoin_core::bucket::Properties;
 use rejoin_security::access::Access;
+use rejoin_security::audit::shown;
 use rejoin_security::caller::{AccessRefusal, Attempt, Caller};
 use rejoin_security::policy::{Requirement, Rule};
 use rejoin_security::roles::{Rights, Role};
+use rejoin_security::users::allowance::UserTurn;
 use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};
 
 const DEVELOPMENT_ADMIN: &str = "admin";
@@ -31,7 +37,12 @@ pub struct Permission {
 pub(crate) struct KnownCaller {
     pub access: Arc<Access>,
     pub caller: Caller,
+    /// Only an end user has one.
+    pub user: Option<(UserTurn, BucketLookup)>,
 }
+
+/// Finds the properties that are in force for a bucket.
+pub type BucketLookup = Arc<dyn Fn(&str) -> Result<Properties, Status> + Send + Sync>;
 
 impl Permission {
     /// The permission of a request; every request that passed the authentication layer has one.
@@ -44,6 +55,12 @@ impl Permission {
     /// Checks the request against the current access file.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(crate) fn admit(&self, asked: &impl RequestScope) -> Result<(), Status> {
+        if let Some((turn, find_bucket)) = &self.client.user {
+            let asked = asked.as_user();
+            let asked = asked.ok_or_else(|| self.refuse(&AccessRefusal::NotForUsers))?;
+            turn.charge(asked.bytes);
+            return self.admit_user(&asked, find_bucket);
+        }
         if asked.is_privileged() && !self.is_judged_as_admin(true) {
             return Err(self.refuse(&AccessRefusal::NotAdmin));
         }
@@ -53,6 +70,59 @@ impl Permission {
             Some(_) => asked.bucket(),
         };
         self.check(bucket, asked.also())
+    }
+
+    fn admit_user(&self, asked: &UserRequest, find_bucket: &BucketLookup) -> Result<(), Status> {
+        let UserRequest { role, bucket, .. } = *asked;
+        let no_collection = || {
+            let bucket = shown(bucket);
+            self.refuse(&AccessRefusal::NoCollection { role, bucket })
+        };
+        let require = |collection| {
+            let KnownCaller { access, caller, .. } = &*self.client;
+            let is_granted = access.permits_user(caller, role, bucket, collection);
+            let is_granted = is_granted.map_err(|refusal| self.refuse(&refusal))?;
+            is_granted.then_some(()).ok_or_else(no_collection)
+        };
+        (asked.options.as_ref()).map_err(|refusal| self.refuse(refusal))?;
+        // Before the bucket is looked up, so that a user cannot tell which others exist.
+        require(None)?;
+        let properties = find_bucket(bucket)?;
+        let collection = (properties.collection_separator).and_then(|it| asked.collection(it));
+        require(Some(collection.ok_or_else(no_collection)?))?;
+        if role == Role::Write {
+            check_guarded(bucket, &properties)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_user(&self) -> bool {
+        self.client.user.is_some()
+    }
+
+    /// Notes that an end user's request, which was read at this time, has its answer.
+    pub(crate) fn on_answer(&self, read_at: Instant) {
+        if let Some((turn, _)) = &self.client.user {
+            let is_write = !self.rule.is_some_and(is_read_only);
+            turn.on_answer(if is_write {
+                read_at.elapsed()
+            } else {
+                Duration::ZERO
+            });
+        }
+    }
+
+    /// Counts a response against an end user's rate.
+    pub(crate) fn charge(&self, response: &impl prost::Message) {
+        if let Some((turn, _)) = &self.client.user {
+            turn.charge(response.encoded_len());
+        }
+    }
+
+    /// Fails if an end user has too many waiting requests.
+    pub(crate) fn begin_wait(&self) -> Result<(), Status> {
+        let begun = (self.client.user.as_ref()).map_or(Ok(()), |(turn, _)| turn.begin_wait());
+        begun.map_err(|excess| self.refuse(&excess.into()))
     }
 
     /// Checks one element of a stream.
@@ -84,7 +154,7 @@ impl Permission {
 
     /// For a request whose needs are known only when it has been worked out.
     pub(crate) fn require(&self, need: Requirement, bucket: &str) -> Result<(), Status> {
-        let KnownCaller { access, caller } = &*self.client;
+        let KnownCaller { access, caller, .. } = &*self.client;
         let checked = access.judge(caller, |rights| need.check(rights, Some(bucket)));
         checked.flatten().map_err(|refusal| self.refuse(&refusal))
     }

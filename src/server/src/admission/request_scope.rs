@@ -4,6 +4,7 @@
 //!
 //! Invariant: a request whose bucket is not found here passes no rule that needs a bucket.
 
+use super::user_request::UserRequest;
 use proto::change_request::Wish;
 use rejoin_security::roles::Role;
 use rejoin_wire::proto::v1 as proto;
@@ -30,6 +31,11 @@ pub trait RequestScope {
         false
     }
 
+    /// None if no end user may send it.
+    fn as_user(&self) -> Option<UserRequest<'_>> {
+        None
+    }
+
     /// Other details of the change; no keys and no values.
     fn detail(&self) -> Option<String> {
         None
@@ -40,6 +46,26 @@ include!(concat!(env!("OUT_DIR"), "/scopes.rs"));
 
 /// A stream's elements are authorized one by one.
 impl<T> RequestScope for Streaming<T> {}
+
+impl RequestScope for proto::GetRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn as_user(&self) -> Option<UserRequest<'_>> {
+        Some(UserRequest::get(self))
+    }
+}
+
+impl RequestScope for proto::ChangesRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn as_user(&self) -> Option<UserRequest<'_>> {
+        Some(UserRequest::changes(self))
+    }
+}
 
 impl RequestScope for proto::PutRequest {
     fn bucket(&self) -> Option<&str> {
@@ -60,6 +86,10 @@ impl RequestScope for proto::ApplyRequest {
         Some(&self.bucket)
     }
 
+    fn as_user(&self) -> Option<UserRequest<'_>> {
+        Some(UserRequest::apply(self))
+    }
+
     fn also(&self) -> Option<Role> {
         role_for_condition(self.condition)
     }
@@ -68,6 +98,10 @@ impl RequestScope for proto::ApplyRequest {
 impl RequestScope for proto::DeleteRequest {
     fn bucket(&self) -> Option<&str> {
         Some(&self.bucket)
+    }
+
+    fn as_user(&self) -> Option<UserRequest<'_>> {
+        Some(UserRequest::delete(self))
     }
 
     fn also(&self) -> Option<Role> {

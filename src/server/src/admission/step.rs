@@ -8,11 +8,14 @@ use super::authentication::authenticate;
 use super::budget::layer::{CountedRequest, HttpResult};
 use super::copies::CopyHold;
 use super::deadline::header_ms;
+use super::permission::BucketLookup;
 use super::request_limit::{LimitedRequest, is_grpc, not_grpc};
 use super::shutdown::{ResponseEnd, end_with_node};
 use crate::status;
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::{BoxFuture, Either, ready};
 use rejoin_security::access::Access;
+use rejoin_security::users::fetched::KeyNews;
+use rejoin_security::users::limits::FETCH_TIMEOUT;
 use rejoin_wire::origin::ORIGIN_HEADER;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,7 +23,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
+use tower::{Layer, Service, ServiceExt as _};
 
 /// What the checks need. Each thread has its own, because every request clones its service.
 pub struct AdmissionChecks {
@@ -30,6 +33,7 @@ pub struct AdmissionChecks {
     pub stall_timeout: Duration,
     /// Whether an origin is that of this node's cluster.
     pub is_own_origin: Box<dyn Fn(&str) -> bool + Send + Sync>,
+    pub find_bucket: BucketLookup,
 }
 
 #[derive(Clone)]
@@ -47,6 +51,8 @@ struct AdmittedRequest {
     limited: LimitedRequest,
     counted: CountedRequest,
     response_end: ResponseEnd,
+    /// Its caller is not known before these arrive.
+    awaited_keys: Option<KeyNews>,
 }
 
 impl AdmissionChecks {
@@ -61,7 +67,7 @@ impl AdmissionChecks {
         {
             return Err(status::wrong_cluster());
         }
-        authenticate(&self.access, request)?;
+        let awaited_keys = authenticate(&self.access, &self.find_bucket, request, true)?;
         if request.uri().path().starts_with("/rejoin.") {
             header_ms(request.headers())?;
         }
@@ -69,6 +75,7 @@ impl AdmissionChecks {
             limited,
             counted,
             response_end,
+            awaited_keys,
         })
     }
 }
@@ -84,9 +91,28 @@ impl<S> Layer<S> for AdmissionLayer {
     }
 }
 
-impl<S> Service<http::Request<Body>> for AdmittingServices<S>
+impl<S> AdmittingServices<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
+{
+    async fn call_after(
+        self,
+        mut news: KeyNews,
+        mut request: http::Request<Body>,
+    ) -> HttpResult<S::Error> {
+        let _ = tokio::time::timeout(FETCH_TIMEOUT, news.changed()).await;
+        let checks = &self.checks;
+        if let Err(refusal) = authenticate(&checks.access, &checks.find_bucket, &mut request, false)
+        {
+            return Ok(refusal.into_http());
+        }
+        self.inner.oneshot(request).await
+    }
+}
+
+impl<S> Service<http::Request<Body>> for AdmittingServices<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + 'static,
     S::Future: Send + 'static,
     S::Error: Send + 'static,
 {
@@ -102,12 +128,15 @@ where
         if !is_grpc(&request) {
             return Box::pin(ready(Ok(not_grpc())));
         }
-        let admitted = match self.checks.admit(&mut request) {
+        let mut admitted = match self.checks.admit(&mut request) {
             Ok(admitted) => admitted,
             Err(refusal) => return Box::pin(ready(Ok(refusal.into_http()))),
         };
         let hold = CopyHold::of(&request);
-        let answering = self.inner.call(request);
+        let answering = match admitted.awaited_keys.take() {
+            None => Either::Left(self.inner.call(request)),
+            Some(news) => Either::Right(Box::pin(self.clone().call_after(news, request))),
+        };
         Box::pin(async move {
             let response = admitted.limited.answer(answering).await?;
             let mut response = admitted.counted.finish(response).await;

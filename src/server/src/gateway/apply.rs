@@ -22,6 +22,7 @@ use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::limits::edits::SAVE_BYTES_MAX;
 use rejoin_system::by_name::ByName;
 use rejoin_system::text;
+use rejoin_wire::key_value::AUTOMATIC_ID_PREFIX;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::write_options::WriteMessage as _;
 use serde::de::IgnoredAny;
@@ -85,12 +86,13 @@ pub async fn apply(
         .await
         .map_err(|error| write_token::unsettled(&asked, error))?;
     let is_minimal = prefer::is_minimal(&asked);
+    let request_id = headers::request_id(&asked)?;
     let request = proto::ApplyRequest {
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
-        request_id: headers::request_id(&asked)?,
-        // An id of the kind that this matters for comes from the error of a client or a command.
-        is_repeat: true,
+        // Such an id comes from the error of a client or a command.
+        is_repeat: request_id.starts_with(AUTOMATIC_ID_PREFIX.as_bytes()),
+        request_id,
         ttl_ms: query.ttl_ms()?,
         omit_value: is_minimal,
         write_token: write_token::of(&asked)?,

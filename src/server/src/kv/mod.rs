@@ -158,7 +158,7 @@ impl KvService {
         deadline: Deadline,
         permission: &Permission,
     ) -> Result<proto::ApplyResponse, Status> {
-        let may_read = permission.may(Role::Read, &request.bucket);
+        let may_read = permission.is_user() || permission.may(Role::Read, &request.bucket);
         request.omit_value |= !may_read;
         let timer = RequestTimer::new(&request.bucket, Operation::Apply);
         let applied = || write::apply(&self.node, request, deadline, permission);

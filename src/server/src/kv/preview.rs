@@ -38,11 +38,7 @@ pub async fn try_write(
     deadline: Deadline,
 ) -> Result<proto::PreviewResponse, Status> {
     let node = &host.node;
-    let (name, properties) = lookup::known_bucket(node, request.key.bucket().as_str())?;
-    let mut properties = node.membership.catalog().restricted(&properties);
-    let snapshot = node.snapshot();
-    snapshot.apply_plugin_facts(&mut properties);
-    properties.previous_release = snapshot.previous_release();
+    let (name, mut properties) = lookup::in_force(node, request.key.bucket().as_str())?;
     let fit = FitCheck::new(host, &request);
     if let Some(fit) = &fit {
         fit.check_ids(host)?;

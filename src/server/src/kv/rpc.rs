@@ -89,8 +89,15 @@ impl Kv for KvService {
         let permission = Permission::of(&request)?;
         let connection = Arrived::use_of(&request);
         let asked = request.into_inner();
-        let bucket = asked.bucket.clone();
-        let mut timer = RequestTimer::new(&bucket, Operation::Changes);
+        let scope = proto::ChangesRequest {
+            bucket: asked.bucket.clone(),
+            collection: asked.collection.clone(),
+            ..Default::default()
+        };
+        if asked.wait_ms > 0 {
+            permission.begin_wait()?;
+        }
+        let mut timer = RequestTimer::new(&asked.bucket, Operation::Changes);
         let slot = connection
             .filter(|_| asked.wait_ms > 0)
             .map(|it| self.node.slots.clients.try_wait(&it));
@@ -103,9 +110,10 @@ impl Kv for KvService {
                 .await
         };
         // The caller may have lost its rights while it waited.
-        permission.check(Some(&bucket), None)?;
+        permission.admit(&scope)?;
         timer.end(&self.node, &page);
         let mut response = Response::new(page?);
+        permission.charge(response.get_ref());
         if let Some(budget) = budget {
             let reservation = budget
                 .try_reserve(response.get_ref().encoded_len())

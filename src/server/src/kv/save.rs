@@ -5,8 +5,11 @@
 use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
-use rejoin_core::coordinator::request::PutRequest;
+use rejoin_core::bucket::Properties;
+use rejoin_core::coordinator::condition::WriteCondition;
+use rejoin_core::coordinator::request::{PutRequest, Rejection};
 use rejoin_core::limits::edits::SAVE_DEFAULTS_BYTES_MAX;
+use rejoin_edits::Layout;
 use rejoin_system::by_name::ByName;
 use rejoin_wire::key_value::decode_save;
 use rejoin_wire::proto::v1 as proto;
@@ -44,4 +47,24 @@ pub fn decode(request: proto::ApplyRequest) -> Result<PutRequest, Status> {
         defaults,
     )
     .map_err(status::of_request)
+}
+
+/// An end user's save without `from` only creates. One with `from` may go on from a save that was refused, and so from a document that
+/// its context did not come with. That is harmless unless the rule computes with `from`.
+pub fn adapt_to_device(save: &mut PutRequest, bucket: &Properties) {
+    if save.terms.base.is_empty() {
+        save.terms.condition = Some(WriteCondition::IfAbsent);
+        save.context = Default::default();
+    } else if !bucket.hooks.finishes && !bucket.layout().is_some_and(Layout::has_sum) {
+        save.context.documents = Default::default();
+    }
+}
+
+/// The user has not set the condition.
+pub fn device_error(error: Status) -> Status {
+    if status::of_item(&error).reason != Reason::ConditionFailed.as_str() {
+        return error;
+    }
+    let why = "nothing was stored: the key has a document; get it, and save with `from`";
+    status::of_put(Rejection::BaseRequired.error(why.to_owned()))
 }

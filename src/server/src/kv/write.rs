@@ -67,7 +67,16 @@ pub async fn apply(
     };
     scope_request_id(node, &mut request, permission.caller_name())?;
     let key = request.key.clone();
-    let mut reply = store(node, request, deadline, permission).await?;
+    let mut reply = if permission.is_user() {
+        save::adapt_to_device(
+            &mut request,
+            &lookup::in_force(node, key.bucket().as_str())?.1,
+        );
+        let stored = Box::pin(store(node, request, deadline, permission)).await;
+        stored.map_err(save::device_error)?
+    } else {
+        store(node, request, deadline, permission).await?
+    };
     // Without a whole replica, the view of a balance of 500 would show only this operation.
     let omit_value = omit_value || (!is_save && reply.warnings.contains(&Warning::Unconfirmed));
     if omit_value && !is_save {

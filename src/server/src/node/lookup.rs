@@ -23,6 +23,16 @@ pub fn known_bucket(node: &Node, name: &str) -> Result<(BucketName, Properties),
     Ok((name, properties))
 }
 
+/// The same with the properties that the shards apply, which also follow from its plugins and from the members' releases.
+pub fn in_force(node: &Node, name: &str) -> Result<(BucketName, Properties), Status> {
+    let (name, properties) = known_bucket(node, name)?;
+    let snapshot = node.snapshot();
+    let mut properties = snapshot.catalog.restricted(&properties);
+    snapshot.apply_plugin_facts(&mut properties);
+    properties.previous_release = snapshot.previous_release();
+    Ok((name, properties))
+}
+
 /// The properties of a bucket whose name was read before.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn properties_of(node: &Node, name: &BucketName) -> Result<Properties, Status> {

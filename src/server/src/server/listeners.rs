@@ -21,7 +21,7 @@ use crate::conflicts::InboxService;
 use crate::gateway::GatewayLayer;
 use crate::kv::KvService;
 use crate::kv::pipeline::PipelineService;
-use crate::node::Node;
+use crate::node::{Node, lookup};
 use crate::ops::backups::BackupsService;
 use crate::ops::cluster::ClusterService;
 use rejoin_core::limits::edits::SAVE_BYTES_MAX;
@@ -164,13 +164,15 @@ pub async fn serve_clients(
     }
 }
 
-fn admission(node: &Node) -> AdmissionLayer {
+fn admission(node: &Arc<Node>) -> AdmissionLayer {
+    let own = Arc::clone(node);
     let membership = Arc::clone(&node.membership);
     AdmissionLayer(Arc::new(AdmissionChecks {
         access: Arc::clone(&node.access),
         stopping: node.closing(),
         stall_timeout: REQUEST_TIMEOUT,
         is_own_origin: Box::new(move |named| origin::is_own(&membership.peek(), named)),
+        find_bucket: Arc::new(move |name| lookup::in_force(&own, name).map(|(_, it)| it)),
     }))
 }
 

@@ -19,6 +19,7 @@ mod serving;
 
 use crate::admission::authentication::keep_reading;
 use crate::admission::budget::ListenerBudgets;
+use crate::admission::issuer_keys::keep_fetching;
 use crate::admission::large_saves::LargeSaves;
 use crate::admission::slots::ListenerSlots;
 use crate::buckets::rivals;
@@ -283,6 +284,8 @@ impl Services {
         drop(supervisor.service("loaded-plugins", until_stopped(loading, stop.clone())));
         let reading = keep_reading(Arc::clone(&node.access), stop.clone());
         drop(supervisor.service("access-file", reading));
+        let fetching = keep_fetching(Arc::clone(&node.access), node.config.data.clone());
+        drop(supervisor.service("issuer-keys", until_stopped(fetching, stop.clone())));
         let monitor = LawMonitor {
             plugins: Arc::clone(&plugins),
             guests: Arc::clone(&guests),

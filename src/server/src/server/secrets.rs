@@ -5,7 +5,8 @@
 use crate::config::{Config, ConfigError};
 use crate::peers::certificates::{self, LoadError};
 use rejoin_core::names::JoinToken;
-use rejoin_security::access::{Access, AccessError};
+use rejoin_security::access::Access;
+use rejoin_security::access_reading::AccessError;
 use rejoin_security::tokens::TokenHash;
 use rejoin_security::transport::Transport;
 use rejoin_system::supervisor::Supervisor;

@@ -15,15 +15,15 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import descriptor_pb2 as google_dot_protobuf_dot_descriptor__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16rejoin/v1/access.proto\x12\trejoin.v1\x1a google/protobuf/descriptor.proto\"\xeb\x01\n\nAccessRule\x12\x17\n\rauthenticated\x18\x01 \x01(\x08H\x00\x12\x12\n\x08\x61ny_role\x18\x02 \x01(\x08H\x00\x12%\n\x04role\x18\x03 \x01(\x0e\x32\x15.rejoin.v1.BucketRoleH\x00\x12\x33\n\x12role_in_any_bucket\x18\x04 \x01(\x0e\x32\x15.rejoin.v1.BucketRoleH\x00\x12\x0f\n\x05\x61\x64min\x18\x05 \x01(\x08H\x00\x12#\n\x04\x61lso\x18\x06 \x03(\x0e\x32\x15.rejoin.v1.BucketRole\x12\x0f\n\x07\x61udited\x18\x07 \x01(\x08\x42\r\n\x0brequirement*n\n\nBucketRole\x12\x1b\n\x17\x42UCKET_ROLE_UNSPECIFIED\x10\x00\x12\x14\n\x10\x42UCKET_ROLE_READ\x10\x01\x12\x15\n\x11\x42UCKET_ROLE_WRITE\x10\x02\x12\x16\n\x12\x42UCKET_ROLE_PLUGIN\x10\x03:G\n\x06\x61\x63\x63\x65ss\x12\x1e.google.protobuf.MethodOptions\x18\x8d\x8c\x03 \x01(\x0b\x32\x15.rejoin.v1.AccessRuleb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16rejoin/v1/access.proto\x12\trejoin.v1\x1a google/protobuf/descriptor.proto\"\xfa\x01\n\nAccessRule\x12\x17\n\rauthenticated\x18\x01 \x01(\x08H\x00\x12\x12\n\x08\x61ny_role\x18\x02 \x01(\x08H\x00\x12%\n\x04role\x18\x03 \x01(\x0e\x32\x15.rejoin.v1.BucketRoleH\x00\x12\x33\n\x12role_in_any_bucket\x18\x04 \x01(\x0e\x32\x15.rejoin.v1.BucketRoleH\x00\x12\x0f\n\x05\x61\x64min\x18\x05 \x01(\x08H\x00\x12#\n\x04\x61lso\x18\x06 \x03(\x0e\x32\x15.rejoin.v1.BucketRole\x12\x0f\n\x07\x61udited\x18\x07 \x01(\x08\x12\r\n\x05users\x18\x08 \x01(\x08\x42\r\n\x0brequirement*n\n\nBucketRole\x12\x1b\n\x17\x42UCKET_ROLE_UNSPECIFIED\x10\x00\x12\x14\n\x10\x42UCKET_ROLE_READ\x10\x01\x12\x15\n\x11\x42UCKET_ROLE_WRITE\x10\x02\x12\x16\n\x12\x42UCKET_ROLE_PLUGIN\x10\x03:G\n\x06\x61\x63\x63\x65ss\x12\x1e.google.protobuf.MethodOptions\x18\x8d\x8c\x03 \x01(\x0b\x32\x15.rejoin.v1.AccessRuleb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'rejoin.v1.access_pb2', _globals)
 if _descriptor._USE_C_DESCRIPTORS == False:
   DESCRIPTOR._options = None
-  _globals['_BUCKETROLE']._serialized_start=309
-  _globals['_BUCKETROLE']._serialized_end=419
+  _globals['_BUCKETROLE']._serialized_start=324
+  _globals['_BUCKETROLE']._serialized_end=434
   _globals['_ACCESSRULE']._serialized_start=72
-  _globals['_ACCESSRULE']._serialized_end=307
+  _globals['_ACCESSRULE']._serialized_end=322
 # @@protoc_insertion_point(module_scope)

@@ -63,6 +63,7 @@ class AccessRule(_message.Message):
     ADMIN_FIELD_NUMBER: _builtins.int
     ALSO_FIELD_NUMBER: _builtins.int
     AUDITED_FIELD_NUMBER: _builtins.int
+    USERS_FIELD_NUMBER: _builtins.int
     authenticated: _builtins.bool
     """Any authenticated caller. The response omits what the caller may not see."""
     any_role: _builtins.bool
@@ -75,6 +76,8 @@ class AccessRule(_message.Message):
     """An administrator."""
     audited: _builtins.bool
     """Whether the audit log records the start and the end of each request."""
+    users: _builtins.bool
+    """Whether an end user may call it, within the collections that the token grants, and without most options."""
     @_builtins.property
     def also(self) -> _containers.RepeatedScalarFieldContainer[Global___BucketRole.ValueType]:
         """Further roles in the request's bucket, besides `role`."""
@@ -89,10 +92,11 @@ class AccessRule(_message.Message):
         admin: _builtins.bool = ...,
         also: _abc.Iterable[Global___BucketRole.ValueType] | None = ...,
         audited: _builtins.bool = ...,
+        users: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "any_role", b"any_role", "authenticated", b"authenticated", "requirement", b"requirement", "role", b"role", "role_in_any_bucket", b"role_in_any_bucket"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "also", b"also", "any_role", b"any_role", "audited", b"audited", "authenticated", b"authenticated", "requirement", b"requirement", "role", b"role", "role_in_any_bucket", b"role_in_any_bucket"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "also", b"also", "any_role", b"any_role", "audited", b"audited", "authenticated", b"authenticated", "requirement", b"requirement", "role", b"role", "role_in_any_bucket", b"role_in_any_bucket", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_requirement: _TypeAlias = _typing.Literal["authenticated", "any_role", "role", "role_in_any_bucket", "admin"]  # noqa: Y015
     _WhichOneofArgType_requirement: _TypeAlias = _typing.Literal["requirement", b"requirement"]  # noqa: Y015

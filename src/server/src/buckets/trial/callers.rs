@@ -1,6 +1,6 @@
 //! Tries a write in the names of several callers, to tell a refused value from a refused stranger.
 //!
-//! With an access file, the callers are those who may write the bucket. Without one they are guessed, from the names in the key, in its value
+//! With an access file, the callers are those who may write the bucket. Without one, or with end users, they are guessed, from the names in the key, in its value
 //! and in the validator.
 
 use super::tried_bucket::{StoredKey, TriedBucket, TriedRefusal, TriedWrite};
@@ -8,7 +8,6 @@ use crate::node::Node;
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::names::{BucketName, Key};
-use rejoin_security::roles::Role;
 use serde_json::Value;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -53,13 +52,11 @@ impl TrialCallers {
         params: &Bytes,
     ) -> Self {
         let text = format!("{} {source}", String::from_utf8_lossy(params));
-        let is_letter = |it: char| it.is_alphanumeric() || "-_.:@".contains(it);
+        let is_letter = |it: char| it.is_alphanumeric() || "-_.:@|".contains(it);
         let words = text
             .split(['"', '\'', '`'])
             .filter(|it| !it.is_empty() && it.chars().all(is_letter));
-        let writers = node
-            .access
-            .callers_with(|it| !it.is_admin && it.may(Role::Write, bucket.as_str()));
+        let writers = node.access.writers_of(bucket.as_str());
         Self {
             writers: writers.filter(|writers| !writers.is_empty()),
             quoted: words.map(Arc::from).take(CALLERS_MAX / 2).collect(),

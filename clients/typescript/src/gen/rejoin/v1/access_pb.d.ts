@@ -79,6 +79,13 @@ export declare type AccessRule = Message<"rejoin.v1.AccessRule"> & {
    * @generated from field: bool audited = 7;
    */
   audited: boolean;
+
+  /**
+   * Whether an end user may call it, within the collections that the token grants, and without most options.
+   *
+   * @generated from field: bool users = 8;
+   */
+  users: boolean;
 };
 
 /**
