@@ -143,7 +143,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
     let Arguments { command, server } = arguments;
     match command {
         Command::Serve(serve) => serve::run(serve, &server).await,
-        Command::Dev(dev) => dev::run(dev, server.format()).await,
+        Command::Dev(dev) => dev::run(dev, &server).await,
         Command::Get(get) => key_value::get(get, &server).await,
         Command::Put(put) => key_value::put(put, &server).await,
         Command::Delete(delete) => delete::run(delete, &server).await,

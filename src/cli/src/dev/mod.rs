@@ -30,7 +30,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A start that takes longer is explained, and a signal no longer waits for its end.
 const SLOW_START: Duration = Duration::from_secs(15);
 
-pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
+pub async fn run(dev: Dev, server: &Server) -> anyhow::Result<()> {
     // The nodes inherit the environment, and would give their reason only in their logs.
     Config::check_variables()?;
     if dev.demo {
