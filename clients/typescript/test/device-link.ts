@@ -9,6 +9,7 @@ export interface Request {
   method: string;
   path: string;
   body: string;
+  authorization?: string;
   /** What the node has answered, even if the device never heard it. */
   reply?: { status: number; body: string; isReplayed: boolean };
 }
@@ -77,7 +78,12 @@ export class Link {
   async #serve(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
     if (this.#isCut) return void response.destroy();
     const { method = "", url: path = "" } = incoming;
-    const request: Request = { method, path, body: await text(incoming) };
+    const request: Request = {
+      method,
+      path,
+      body: await text(incoming),
+      authorization: incoming.headers.authorization,
+    };
     if (method !== "OPTIONS") this.requests.push(request);
     const fate = method === "OPTIONS" ? "pass" : this.decide(request);
     const cors = { "Access-Control-Allow-Origin": "*", "Access-Control-Expose-Headers": "*" };

@@ -573,6 +573,44 @@ describe("devices", () => {
     await agree({ early: list(), party: counted(0), weekly: counted(301, "milk", "tea") }, anna, other);
   });
 
+  test("of siblings, the first is shown, and all are sent as `from`", SLOW, async () => {
+    const { team, link, anna } = await share("lists");
+    const siblings = [list("tea"), list("jam")];
+    const values = siblings.map((sibling) => ({ value: JSON.stringify(sibling) }));
+    const body = JSON.stringify({
+      changes: [{ key: `${team}/split`, values, context: "AAAA" }],
+      cursor: "AAAA",
+      caught_up: true,
+    });
+    link.decide = (request) =>
+      isWrite(request) || request.body.includes("wait") ? { status: 502 } : { status: 200, body };
+    await anna.sync();
+    assert.deepEqual((await anna.documents()).split, list("tea"));
+    await anna.add("split", "rice");
+    const save = await until("it is sent", () => link.writes[0]);
+    assert.deepEqual(JSON.parse(save.body), { from: siblings, to: list("tea", "rice") });
+  });
+
+  test(
+    "without a token, a device names its user as `rejoin dev` expects, which this cluster refuses",
+    SLOW,
+    async () => {
+      const { link, anna } = await share("lists");
+      for (const user of [undefined, "cleo"]) {
+        const options = { url: link.url, bucket: "lists", collection: "open", user };
+        const status = await anna.page.evaluate(async (options) => {
+          const lists = await page.rejoin.openCollection(options);
+          return lists
+            .sync()
+            .catch((error: DeviceError) => error.status)
+            .finally(lists.close);
+        }, options);
+        assert.equal(status, 401);
+        assert(link.requests.some(({ authorization }) => authorization === `Bearer as:app|${user ?? "dev"}`));
+      }
+    },
+  );
+
   test("a mistake fails with a reason, and queues nothing", SLOW, async () => {
     const { link, anna } = await share("lists");
     const reasons = await anna.page.evaluate(async (url) => {
