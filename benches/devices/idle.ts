@@ -33,7 +33,7 @@ const BROWSER_HEADERS = {
   "Sec-Fetch-Site": "cross-site",
 };
 
-type Page = { changes: unknown[]; resets?: number[]; cursor: string; caught_up: boolean };
+type Page = { changes: { key: string }[]; resets?: number[]; cursor: string; caught_up: boolean };
 type Usage = { cores: number[]; anonymousMiB: number; residentMiB: number };
 
 export async function measureIdle(cluster: Cluster, count: number, bytes: number, periods: number): Promise<void> {
@@ -51,13 +51,13 @@ export async function measureIdle(cluster: Cluster, count: number, bytes: number
     await device.follow();
   });
   const measure = async () => {
-    await until("all devices have their document", () => devices.every(({ documents }) => documents === 1));
+    await until("all devices have their document", () => devices.every(({ keys }) => keys.size === 1));
     const renewalsBefore = renewals();
     const waiting = await watch(cluster.nodes, periods * WAIT_SECONDS);
     const rate = (renewals() - renewalsBefore) / (periods * WAIT_SECONDS);
     const woken = devices.slice(0, WOKEN_DEVICES);
     await addTo(woken, "second");
-    await until("the devices have their changes", () => woken.every(({ documents }) => documents === 2));
+    await until("the devices have their changes", () => woken.every(({ keys }) => keys.size === 2));
     return { waiting, rate };
   };
   try {
@@ -102,7 +102,8 @@ async function watch(nodes: Child[], seconds: number): Promise<Usage> {
 
 class Device {
   readonly collection: string;
-  documents = 0;
+  /** The feed may deliver a change more than once. */
+  readonly keys = new Set<string>();
   renewals = 0;
   connections = 0;
   readonly #url: string;
@@ -123,7 +124,7 @@ class Device {
   async follow(): Promise<never> {
     for (let cursor: string | undefined; ;) {
       const page = await this.#changes({ cursor });
-      this.documents += page.changes.length;
+      for (const { key } of page.changes) this.keys.add(key);
       cursor = page.cursor;
       if (page.caught_up) await this.#awaitChange(cursor);
     }
