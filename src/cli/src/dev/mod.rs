@@ -4,15 +4,15 @@ pub mod demo;
 mod faults;
 mod redeploy;
 
-use crate::arguments::Dev;
+use crate::arguments::{Dev, Server};
 use crate::connection::Connection;
-use crate::output::Format;
 use crate::plugin::offline::OfflineLibrary;
 use crate::serve::Signals;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
 use redeploy::Redeployer;
+use rejoin_client::BearerToken;
 use rejoin_core::limits::PLUGIN_BYTES_DEFAULT;
 use rejoin_server::config::{Config, StorageEngine};
 use rejoin_system::files;
@@ -28,6 +28,7 @@ use std::time::Duration;
 const MEETING_TIMEOUT: Duration = Duration::from_secs(10);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A start that takes longer is explained, and a signal no longer waits for its end.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const SLOW_START: Duration = Duration::from_secs(15);
 
 pub async fn run(dev: Dev, server: &Server) -> anyhow::Result<()> {
@@ -36,6 +37,9 @@ pub async fn run(dev: Dev, server: &Server) -> anyhow::Result<()> {
     if dev.demo {
         return play(dev).await;
     }
+    let format = server.format();
+    let token = server.credential.load()?;
+    let token = token.as_ref();
     let folder = dev.data.unwrap_or_else(|| PathBuf::from("rejoin-dev"));
     let folder = std::path::absolute(folder).context("finding the folder")?;
     let wiring = if dev.faults || dev.port == 0 {
@@ -66,7 +70,7 @@ pub async fn run(dev: Dev, server: &Server) -> anyhow::Result<()> {
     };
     if is_growing
         && !matches!(
-            tokio::time::timeout(JOIN_TIMEOUT, joined(&cluster)).await,
+            tokio::time::timeout(JOIN_TIMEOUT, joined(&cluster, token)).await,
             Ok(Ok(()))
         )
     {
@@ -75,12 +79,14 @@ pub async fn run(dev: Dev, server: &Server) -> anyhow::Result<()> {
         );
     }
     // Best effort: a node that has left the cluster never agrees with the others.
-    let _ = tokio::time::timeout(MEETING_TIMEOUT, met(&cluster)).await;
+    let _ = tokio::time::timeout(MEETING_TIMEOUT, met(&cluster, token)).await;
     let mut redeployer = None;
     if let Some(file) = dev.deploy {
         let url = cluster.url(0);
+        let start =
+            async { Redeployer::start(file, connect(&url, REQUEST_TIMEOUT, token).await?).await };
         let deployed = tokio::select! {
-            deployed = Redeployer::start(file, &url) => deployed.map(Some),
+            deployed = start => deployed.map(Some),
             _ = signals.received() => Ok(None),
         };
         let Ok(Some(started)) = deployed else {
@@ -138,11 +144,24 @@ async fn prepare_scripts() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The nodes need the token if they have inherited an access file.
+async fn connect(
+    url: &str,
+    timeout: Duration,
+    token: Option<&BearerToken>,
+) -> anyhow::Result<Connection> {
+    let connection = Connection::to(url, timeout).await?;
+    Ok(match token {
+        Some(token) => connection.showing(token.clone()),
+        None => connection,
+    })
+}
+
 /// Waits until each node has all in its ring. Before that a new one refuses requests.
-async fn joined(cluster: &LocalCluster) -> anyhow::Result<()> {
+async fn joined(cluster: &LocalCluster, token: Option<&BearerToken>) -> anyhow::Result<()> {
     let count = cluster.names().count();
     for place in 0..count {
-        let node = Connection::to(&cluster.url(place), MEETING_TIMEOUT).await?;
+        let node = connect(&cluster.url(place), MEETING_TIMEOUT, token).await?;
         loop {
             let ring = node
                 .cluster()
@@ -158,10 +177,10 @@ async fn joined(cluster: &LocalCluster) -> anyhow::Result<()> {
 }
 
 /// Waits until the nodes know each other. Before that they refuse what needs the cluster's version, such as a data type.
-async fn met(cluster: &LocalCluster) -> anyhow::Result<()> {
+async fn met(cluster: &LocalCluster, token: Option<&BearerToken>) -> anyhow::Result<()> {
     let mut nodes = Vec::new();
     for place in 0..cluster.names().count() {
-        nodes.push(Connection::to(&cluster.url(place), MEETING_TIMEOUT).await?);
+        nodes.push(connect(&cluster.url(place), MEETING_TIMEOUT, token).await?);
     }
     loop {
         let mut catalogs = BTreeSet::new();
@@ -280,7 +299,7 @@ async fn play(dev: Dev) -> anyhow::Result<()> {
     let mut signals = Signals::listen()?;
     let cluster = LocalCluster::start(plan(folder, 3, Wiring::Links)?).await?;
     let telling = async {
-        tokio::time::timeout(JOIN_TIMEOUT, met(&cluster))
+        tokio::time::timeout(JOIN_TIMEOUT, met(&cluster, None))
             .await
             .context("the nodes did not find each other")??;
         demo::tell(&cluster).await

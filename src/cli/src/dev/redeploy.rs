@@ -7,9 +7,6 @@ use crate::deploy;
 use crate::failure::{CommandEffect, FailureView};
 use crate::plugin::watch::{FileStamp, next_change};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Redeployer {
     file: PathBuf,
@@ -19,9 +16,8 @@ pub struct Redeployer {
 
 impl Redeployer {
     /// Makes the first deploy.
-    pub async fn start(file: PathBuf, url: &str) -> anyhow::Result<Self> {
+    pub async fn start(file: PathBuf, connection: Connection) -> anyhow::Result<Self> {
         let deployed = stamps(&file);
-        let connection = Connection::to(url, REQUEST_TIMEOUT).await?;
         deploy::for_development(&file, &connection).await?;
         Ok(Self {
             file,
