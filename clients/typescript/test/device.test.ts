@@ -242,7 +242,7 @@ describe("devices", () => {
     assert.deepEqual(await refusals(later), [
       ["weekly", "REFUSED_BY_VALIDATOR", ["milk", "tea"], ["milk", "tea", "forbidden"]],
     ]);
-    assert.match((await later.refused())[0]?.message ?? "", /that item is forbidden/);
+    assert.equal((await later.refused())[0]?.message, "that item is forbidden");
     assert.equal((await later.status()).refused, 1);
     await later.page.evaluate(async () => {
       for (const { number } of await page.lists.refused()) await page.lists.dismiss(number);

@@ -66,7 +66,7 @@ export function showRefusals(refusals: Refused<Cart>[], dismiss: (number: number
       if (before !== after) find("tbody", card).append(row(name, `${before} → ${after}`));
     }
     // A node puts its own words before those of the validator, and the script's line after them.
-    find("p", card).textContent = /: rule: (.*) \(/.exec(message)?.[1] ?? message;
+    find("p", card).textContent = message;
     find("button", card).addEventListener("click", () => dismiss(number));
     return card;
   });

@@ -21,9 +21,12 @@ const REFUSALS = [
   "BAD_VALUE",
   "BAD_NAME",
   "MESSAGE_TOO_LARGE",
+  "REQUEST_ID_REUSED",
 ];
 /** The answers that also end the updates behind it. */
 const CHAIN_REFUSALS = ["BASE_REQUIRED", "DOCUMENT_GONE", "SAVE_FORGOTTEN"];
+/** Finds what a validator has said, between the node's preamble and a script's line. An application can show that to its user. */
+const VALIDATORS_WORDS = /^the bucket's validator refused the value: .*?: (.*?)( \(\S+:\d+\))?$/s;
 
 export interface Base {
   /** More than one if the document has siblings. */
@@ -87,7 +90,7 @@ export function refuse(entry: Entry, reason: string, message: string): [Entry, R
   let count = 1;
   if (CHAIN_REFUSALS.includes(reason)) while (edits[count]?.kind === "update") count++;
   const to = edits[count - 1]?.to ?? null;
-  const refusal = { id, from: textBefore(entry, 0), to, reason, message };
+  const refusal = { id, from: textBefore(entry, 0), to, reason, message: message.replace(VALIDATORS_WORDS, "$1") };
   if (reason === "BASE_REQUIRED") {
     Object.assign(refusal, { reason: "EXISTS", message: `another device has created "${id}"` });
   }
