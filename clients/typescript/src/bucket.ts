@@ -18,7 +18,7 @@ import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import * as known from "./known-options.ts";
 import { AUTO, type Layout } from "./layout.ts";
 import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.ts";
-import { Digits } from "./numbers.ts";
+import { Digits, restoreLong } from "./numbers.ts";
 import { Originals } from "./originals.ts";
 import { downloadResolver, type ResolverModule } from "./plugins.ts";
 import { Base, sendSave } from "./save.ts";
@@ -342,9 +342,8 @@ export class Bucket<T> {
   #withDigits(request: kv.PutRequest): kv.PutRequest {
     if (!isJsonCodec(this.#codec)) return request;
     const originals = this.#originals.get(this.name, request.key, contextOf(request.context));
-    const digits = new Digits(originals);
     const json = text.decode(request.value);
-    const restored = originals.length > 0 ? digits.restoreAll(json) : digits.restore(json);
+    const restored = originals.length > 0 ? new Digits(originals).restoreAll(json) : restoreLong(json, []);
     return restored === json ? request : { ...request, value: text.encode(restored) };
   }
 

@@ -19,6 +19,11 @@ export function hasLongInteger(json: string): boolean {
   return LONG_INTEGER.test(json);
 }
 
+/** As `Digits.restoreAll`, but it passes a text without a long number at once, although rounding may have made one short. */
+export function restoreLong(json: string, originals: string[], digits = new Digits(originals)): string {
+  return (originals.length > 0 ? mayBeRounded(json) : hasLongInteger(json)) ? digits.restoreAll(json) : json;
+}
+
 /** The numbers of the documents that were read, by the doubles that they were read as. */
 export class Digits {
   readonly #originals: string[];
@@ -29,14 +34,9 @@ export class Digits {
   }
 
   /**
-   * Undoes the rounding of long numbers, wherever they have moved. Throws a `RangeError` for an integer beyond 2^53 that
-   * none of the originals has, because it may have been rounded somewhere else.
+   * Undoes the rounding of numbers, wherever they have moved, even that of 1.00000000000000000001 to 1.
+   * Throws a `RangeError` for an integer beyond 2^53 that none of the originals has, because it may have been rounded somewhere else.
    */
-  restore(json: string): string {
-    return (this.#originals.length > 0 ? mayBeRounded(json) : hasLongInteger(json)) ? this.restoreAll(json) : json;
-  }
-
-  /** As `restore`, also for numbers that rounding has made short, such as the 1 of 1.00000000000000000001. */
   restoreAll(json: string): string {
     this.#literals ??= this.#index();
     const literals = this.#literals;

@@ -9,7 +9,7 @@ import { RefusedError } from "./errors.ts";
 import { Condition, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import type { Layout } from "./layout.ts";
 import { movesIn } from "./moves.ts";
-import { Digits, hasLongInteger } from "./numbers.ts";
+import { Digits, hasLongInteger, restoreLong } from "./numbers.ts";
 import { omissionsIn } from "./omissions.ts";
 import { Splitter } from "./parts.ts";
 import { patch, type Place } from "./patch.ts";
@@ -93,7 +93,7 @@ export class Base {
   #change<T>(edited: string, codec: Codec<T>, root: Pick<Place, "layout" | "identities" | "splitter">): Save {
     const { context, documents } = this;
     const digits = isJsonCodec(codec) ? new Digits(documents) : undefined;
-    const keepDigits = (json: string) => digits?.restore(json) ?? json;
+    const keepDigits = (json: string) => (digits ? restoreLong(json, documents, digits) : json);
     this.#requestId ??= automaticId();
     const save = { context, requestId: this.#requestId, edited, isFromDefaults: false };
     const [stored, ...others] = documents;

@@ -7,7 +7,7 @@ import { type Codec, text } from "./codec.ts";
 import { RefusedError } from "./errors.ts";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import { encodeJson } from "./json-encoder.ts";
-import { Digits } from "./numbers.ts";
+import { restoreLong } from "./numbers.ts";
 
 /** 1 to 4096 bytes. A string stands for its UTF-8. */
 export type Key = string | Uint8Array;
@@ -130,7 +130,7 @@ export function encodeOperation(operation: object | string | Uint8Array): Uint8A
   if (operation instanceof Uint8Array) return operation;
   if (typeof operation === "string") return text.encode(operation);
   // Without one of its fields, or with a rounded id, it would be another operation.
-  return text.encode(new Digits([]).restore(encodeJson(operation, "operation", true)));
+  return text.encode(restoreLong(encodeJson(operation, "operation", true), []));
 }
 
 /** Rounds up, because 0 means that the value never expires. */

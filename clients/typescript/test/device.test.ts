@@ -271,6 +271,29 @@ describe("devices", () => {
     assert.deepEqual(await refusals(anna), [["party", "REFUSED_BY_VALIDATOR", null, ["cake", "forbidden"]]]);
   });
 
+  test("the correction of a refused item is kept beside it", SLOW, async () => {
+    const { link, anna, agree } = await share("lists");
+    link.cut();
+    await anna.add("weekly", "forbidden");
+    await anna.page.evaluate(() =>
+      page.lists.update("weekly", ({ items }) => Object.assign(items[1] ?? {}, { note: "ok" })),
+    );
+    link.restore();
+    await agree({ weekly: list("milk") }, anna);
+    const kept = (await anna.refused()).map(({ reason, to }) => [reason, to?.items[1]?.note]);
+    assert.deepEqual(kept, [
+      ["REFUSED_BY_VALIDATOR", undefined],
+      ["VOIDED", "ok"],
+    ]);
+  });
+
+  test("an id with a control character reaches other devices", SLOW, async () => {
+    const { anna, bert } = await share("lists");
+    await anna.create("n\0é\u001b", list("cake"));
+    for (const tab of [anna, bert]) await tab.sync();
+    assert.deepEqual(Object.keys(await bert.documents()), ["n\0é\u001b", "weekly"]);
+  });
+
   test("a creation that comes second is one refusal, and its delete spares the first", SLOW, async () => {
     const { link, anna, bert, agree } = await share("lists");
     link.cut();
@@ -628,6 +651,7 @@ describe("devices", () => {
           () => lists.create("\ud800", { items: [] }),
           () => lists.get("x".repeat(5000)),
           () => lists.update("weekly", async (list) => list.items.pop()),
+          () => lists.update("weekly", (list) => ({ ...list, note: "lost" })),
           () => lists.dismiss(Number.NaN),
         ],
         BAD_VALUE: [

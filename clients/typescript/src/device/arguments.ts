@@ -43,7 +43,7 @@ export function checkOptions(options: Options): Address {
 
 export function checkId(collection: string, id: string): void {
   const isValid = isName(id) && bytesOf(`${collection}/${id}`) <= KEY_BYTES_MAX;
-  check(isValid, "id", "a well-formed string, not empty, and under 4 KiB with the collection");
+  check(isValid, "id", "a well-formed string of 1 byte to 4 KiB");
 }
 
 /** Keeps the numbers of `original` exact. */

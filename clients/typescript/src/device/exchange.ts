@@ -4,7 +4,7 @@
 // the answer to it is stored.
 
 import { DeviceError } from "./errors.ts";
-import { type Entry, isRefusal, refuse } from "./queue.ts";
+import { accept, type Entry, isRefusal, type Refusal, refuse } from "./queue.ts";
 import type { Page, Server } from "./server.ts";
 import type { Store, Write } from "./store.ts";
 
@@ -75,31 +75,28 @@ export class Exchange {
     const edit = begun?.edits[0];
     if (!edit) return;
     // Nothing else removes or changes an edit that is in doubt, so it is still the first when its answer arrives.
-    const settle = (decide: (entry: Entry) => Write) => store.write("relaxed", () => decide(store.entry(id)));
+    const settle = (decide: (entry: Entry) => [Entry, Refusal[]]) =>
+      store.write("relaxed", () => {
+        const [entry, refusals] = decide(store.entry(id));
+        return { entries: [entry], refusals };
+      });
     let answer: Awaited<ReturnType<Server["send"]>>;
     try {
       const age = Date.now() - (edit.firstAttemptAt ?? 0);
       if (edit.kind !== "delete" && (age < 0 || age > REPEAT_MAX_MS)) {
-        throw new DeviceError("SAVE_FORGOTTEN", "this save may be stored, and it is too late to ask the cluster");
+        throw new DeviceError("SAVE_FORGOTTEN", "this save had no answer, and is too old to repeat");
       }
       answer = await this.#server.send(id, edit, begun?.base);
     } catch (error) {
       const { reason, message, status = 0 } = error as DeviceError;
-      if (isRefusal(reason)) {
-        return settle((entry) => {
-          const [rest, refusals] = refuse(entry, reason, message);
-          return { entries: [rest], refusals };
-        });
-      }
+      if (isRefusal(reason)) return settle((entry) => refuse(entry, reason, message));
       // This lets `revert` remove an edit that fails every time.
       if (status >= 400 && status < 500 && !TRANSIENT_STATUSES.includes(status)) {
-        await settle((entry) => ({
-          entries: [{ ...entry, edits: entry.edits.with(0, { ...edit, isInDoubt: false }) }],
-        }));
+        await settle((entry) => [{ ...entry, edits: entry.edits.with(0, { ...edit, isInDoubt: false }) }, []]);
       }
       throw error;
     }
-    await settle((entry) => ({ entries: [{ ...entry, base: answer.base, edits: entry.edits.slice(1) }] }));
+    await settle((entry) => accept(entry, answer.base, answer.warning));
     if (answer.warning) this.#warn(id, answer.warning);
   }
 

@@ -122,7 +122,10 @@ export async function openCollection<T extends object = Record<string, unknown>>
         const returned: unknown = change(draft);
         check(!(returned instanceof Promise), "change", "synchronous");
         const text = encode(draft, shown);
-        return JSON.stringify(draft) === before ? shown : text;
+        if (JSON.stringify(draft) !== before) return text;
+        const isCopy = returned instanceof Object && Object.keys(draft).every((field) => field in returned);
+        check(!isCopy || JSON.stringify(returned) === before, "change", "a function that changes its draft");
+        return shown;
       });
     },
     delete: (id) => edit(id, "delete", () => null),

@@ -27,6 +27,7 @@ const REFUSALS = [
 const CHAIN_REFUSALS = ["BASE_REQUIRED", "DOCUMENT_GONE", "SAVE_FORGOTTEN"];
 /** Finds what a validator has said, between the node's preamble and a script's line. An application can show that to its user. */
 const VALIDATORS_WORDS = /^the bucket's validator refused the value: .*?: (.*?)( \(\S+:\d+\))?$/s;
+const FOLLOWS_REFUSAL = "it builds on an edit that was refused";
 
 export interface Base {
   /** More than one if the document has siblings. */
@@ -52,6 +53,8 @@ export interface Entry {
   edits: Edit[];
   /** The base may lag behind the cursor, so the document must be fetched when its queue is empty. */
   isOutdated?: boolean;
+  /** Its edits were made on top of one that was refused. */
+  followsRefusal?: boolean;
 }
 
 export interface Refusal {
@@ -92,8 +95,9 @@ export function refuse(entry: Entry, reason: string, message: string): [Entry, R
   const to = edits[count - 1]?.to ?? null;
   const refusal = { id, from: textBefore(entry, 0), to, reason, message: message.replace(VALIDATORS_WORDS, "$1") };
   if (reason === "BASE_REQUIRED") {
-    Object.assign(refusal, { reason: "EXISTS", message: `another device has created "${id}"` });
+    Object.assign(refusal, { reason: "EXISTS", message: `"${id}" exists already` });
   }
+  if (reason === "BAD_CONTEXT" && entry.followsRefusal) refusal.message = FOLLOWS_REFUSAL;
   const refusals = [refusal];
   const base = reason === "DOCUMENT_GONE" ? undefined : entry.base;
   const rest = edits.slice(count);
@@ -105,7 +109,21 @@ export function refuse(entry: Entry, reason: string, message: string): [Entry, R
     rest.shift();
     if (reason === "SAVE_FORGOTTEN") refusals.push({ ...refusal, from: to, to: null });
   }
-  return [{ ...entry, base, edits: rest }, refusals];
+  return [{ ...entry, base, edits: rest, followsRefusal: true }, refusals];
+}
+
+/** Ends the first edit as stored. If it has changed something that only a refused edit had added, the user gets it back too. */
+export function accept(entry: Entry, base: Base | undefined, warning: string | null): [Entry, Refusal[]] {
+  const { id, edits, followsRefusal } = entry;
+  const refusal = {
+    id,
+    from: textBefore(entry, 0),
+    to: base?.texts[0] ?? null,
+    reason: "VOIDED",
+    message: FOLLOWS_REFUSAL,
+  };
+  const isVoided = followsRefusal && warning?.includes(" have no effect");
+  return [{ ...entry, base, edits: edits.slice(1) }, isVoided ? [refusal] : []];
 }
 
 /** An edit that may be stored stays, because only its repetition can tell. */

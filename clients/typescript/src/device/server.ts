@@ -43,7 +43,8 @@ export interface Page<Change = { id: string; base?: Base; error?: unknown }> {
   caught_up: boolean;
 }
 
-type WireChange = Read & { key?: string; error?: unknown };
+/** A key with a control character comes in Base64. */
+type WireChange = Read & { key?: string; key_base64?: string; error?: unknown };
 type Problem = { type?: string; reason: string; detail: string };
 type Request = { method: string; headers?: Record<string, string>; body?: string; cache?: RequestCache };
 
@@ -65,12 +66,11 @@ export class Server {
     const request = { method: "POST", body: JSON.stringify({ collection, cursor, ...options }) };
     const [response, page] = await this.#call<Page<WireChange>>("changes", request, waits ? WAIT_MS : 0);
     if (!page?.cursor || !page.changes) throw foreignAnswer(response);
-    const prefix = `${collection}/`;
-    const changes = page.changes.flatMap((change) =>
-      change.key?.startsWith(prefix)
-        ? { id: change.key.slice(prefix.length), base: baseFrom(change), error: change.error }
-        : [],
-    );
+    const changes = page.changes.map((change) => ({
+      id: (change.key ?? decodeBase64(change.key_base64)).slice(collection.length + 1),
+      base: baseFrom(change),
+      error: change.error,
+    }));
     return { ...page, changes };
   }
 
@@ -175,8 +175,11 @@ function baseFrom({ value, values, context }: Read): Base | undefined {
 }
 
 function subjectOf(token: string): unknown {
-  const payload = Uint8Array.fromBase64(token.split(".")[1] ?? "", { alphabet: "base64url" });
-  return JSON.parse(new TextDecoder().decode(payload)).sub;
+  return JSON.parse(decodeBase64(token.split(".")[1], "base64url")).sub;
+}
+
+function decodeBase64(text = "", alphabet?: "base64url"): string {
+  return new TextDecoder().decode(Uint8Array.fromBase64(text, { alphabet }));
 }
 
 function parse(text: string): unknown {
@@ -188,5 +191,5 @@ function parse(text: string): unknown {
 }
 
 function foreignAnswer({ url, status }: Response): DeviceError {
-  return new DeviceError("FOREIGN_ANSWER", `the answer of ${url}, with status ${status}, is not Rejoin's`, { status });
+  return new DeviceError("FOREIGN_ANSWER", `the answer ${status} from ${url} is not Rejoin's`, { status });
 }
