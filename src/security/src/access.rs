@@ -18,7 +18,7 @@ use crate::users::allowance::{UserAllowances, UserTurn};
 use crate::users::fetched::KeyNews;
 use crate::users::issuer::{TokenIssuer, user_name};
 use crate::users::logins::Logins;
-use crate::users::token::unverified_claim;
+use crate::users::token::{LoginFault, unverified_claim};
 use rejoin_core::limits::access::{AUDIT_NAMES_MAX, CREDENTIAL_BYTES_MAX};
 use rejoin_system::supervisor::Supervisor;
 use std::collections::BTreeSet;
@@ -167,6 +167,12 @@ impl Access {
                         let issuer = self.logins.issuer_of(&token, issuers)?;
                         let name = user_name(&issuer.name, token.text("sub"))?;
                         Ok(of(name, Proof::User(Some(token))))
+                    }
+                    Err(AccessRefusal::UnknownToken)
+                        if !issuers.is_empty() && text.starts_with(b"as:") =>
+                    {
+                        let why = "this node has an access file, and takes no name on trust; send the user's token, as `token` of `openCollection` does";
+                        Err(LoginFault::invalid(why).into())
                     }
                     listed => listed.map(|(name, hash)| of(name, Proof::Token(hash))),
                 }

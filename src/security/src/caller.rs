@@ -96,11 +96,12 @@ pub enum AccessRefusal {
     NotForUsers,
     #[error("an end user's request may carry only {0}")]
     OptionNotForUsers(&'static str),
-    #[error(
-        "the token does not grant `{}` in this collection of the bucket {bucket}; a key's collection is its part before the bucket's `collection_separator`",
-        role.name()
-    )]
-    NoCollection { role: Role, bucket: String },
+    #[error("this end user lacks `{}` in the bucket {bucket}: {why}", role.name())]
+    NoCollection {
+        role: Role,
+        bucket: String,
+        why: String,
+    },
     #[error(transparent)]
     Excess(#[from] UserExcess),
 }

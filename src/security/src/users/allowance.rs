@@ -2,9 +2,7 @@
 //!
 //! Invariant: only users with open requests or a debt take memory for long.
 
-use super::limits::{
-    BURST, REQUEST_BYTES, UNANSWERED_REQUEST_BYTES, USER_REQUESTS_MAX, WRITE_STEP, WRITE_TIME_FREE,
-};
+use super::limits::{BURST, REQUEST_BYTES, UNANSWERED_REQUEST_BYTES, USER_REQUESTS_MAX};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -93,31 +91,28 @@ impl UserAllowances {
 }
 
 impl UserTurn {
-    /// `write_time` is zero unless the request was a write.
-    pub fn on_answer(&self, write_time: Duration) {
+    /// All that the request has cost has been charged.
+    pub fn on_answer(&self) {
         self.is_answered.store(true, Relaxed);
-        self.count((write_time.saturating_sub(WRITE_TIME_FREE)).div_duration_f64(WRITE_STEP));
     }
 
     pub fn charge(&self, bytes: usize) {
-        self.count(bytes as f64 / REQUEST_BYTES as f64);
-    }
-
-    fn count(&self, requests: f64) {
-        let cost = self.request_cost.mul_f64(requests);
+        let cost = (self.request_cost).mul_f64(bytes as f64 / REQUEST_BYTES as f64);
         (self.allowances).with(&self.name, |account, _| account.paid_at += cost);
     }
 
     /// Counts the request among the waiting ones from now on.
     pub fn begin_wait(&self) -> Result<(), UserExcess> {
+        if self.is_waiting.load(Relaxed) {
+            return Ok(());
+        }
         self.allowances.with(&self.name, |account, _| {
             if account.waiting >= USER_REQUESTS_MAX {
                 return Err(UserExcess::Open);
             }
-            if !self.is_waiting.swap(true, Relaxed) {
-                account.working -= 1;
-                account.waiting += 1;
-            }
+            self.is_waiting.store(true, Relaxed);
+            account.working -= 1;
+            account.waiting += 1;
             Ok(())
         })
     }
@@ -143,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_writes_and_abandoned_requests_leave_a_debt_but_ended_waits_do_not() {
+    fn abandoned_requests_leave_a_debt_but_ended_waits_do_not() {
         let is_refused_after = |end: fn(&UserTurn)| {
             let allowances = Arc::<UserAllowances>::default();
             end(&allowances.begin(&"ann".into(), 1).unwrap());
@@ -151,8 +146,7 @@ mod tests {
             allowances.begin(&"ann".into(), 1).is_err()
         };
         assert!(is_refused_after(|_| {}));
-        assert!(is_refused_after(|it| it.on_answer(Duration::from_secs(2))));
-        assert!(!is_refused_after(|it| it.on_answer(WRITE_TIME_FREE)));
+        assert!(!is_refused_after(UserTurn::on_answer));
         assert!(!is_refused_after(|it| it.begin_wait().unwrap()));
     }
 

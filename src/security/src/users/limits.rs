@@ -24,11 +24,7 @@ pub const REQUESTS_PER_SECOND_DEFAULT: u32 = 50;
 pub const BURST: Duration = Duration::from_secs(10);
 /// So many bytes count as one request.
 pub const REQUEST_BYTES: usize = 16 * 1024;
-/// What a request counts as if it is malformed or abandoned, so that its size or its time is unknown.
+/// What a request counts as if it is malformed, abandoned or cut short by its own deadline, so that its size is unknown.
 pub const UNANSWERED_REQUEST_BYTES: usize = 1024 * 1024;
-/// A small save can change a large document, or keep a validator busy. So beyond this time, a write counts again for each `WRITE_STEP`.
-/// That slows down whoever has the most writes open when a node becomes slow.
-pub const WRITE_TIME_FREE: Duration = Duration::from_millis(100);
-pub const WRITE_STEP: Duration = Duration::from_millis(20);
 /// A user's requests that wait for changes at one node, and likewise all the others.
 pub const USER_REQUESTS_MAX: u32 = 32;

@@ -69,7 +69,7 @@ pub fn authenticate<B>(
     if let Some(turn) = &turn
         && !rule.is_some_and(|rule| rule.is_for_users)
     {
-        turn.on_answer(Duration::ZERO);
+        turn.on_answer();
         return Err(refuse(AccessRefusal::NotForUsers, Some(&caller)));
     }
     arrived.connection.note_known();

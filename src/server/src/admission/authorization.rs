@@ -6,19 +6,19 @@
 //! Invariant: nothing of a service runs before its request is admitted.
 
 use super::audit_hook::{Record, about_plugin};
-use super::deadline::{Deadline, check_write};
+use super::deadline::{Deadline, asked_ms, check_write};
 use super::permission::Permission;
 use super::request_scope::RequestScope;
 use super::rules::is_read_only;
 #[cfg(feature = "otlp")]
 use crate::telemetry::otlp::spans::{RequestSpan, SpanSubject};
 use futures_util::stream::BoxStream;
+use rejoin_core::limits::DEADLINE_DEFAULT_MS;
 use rejoin_security::audit::AuditLine;
 use rejoin_wire::proto::v1 as proto;
-use std::time::Instant;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 /// The responses of a streaming method.
 pub type ResponseStream<T> = BoxStream<'static, Result<T, Status>>;
@@ -60,9 +60,17 @@ where
     F: Future<Output = Result<Response<R>, Status>>,
 {
     let permission = Permission::of(&request)?;
-    let read_at = permission.is_user().then(Instant::now);
+    let is_hasty = permission.is_user()
+        && matches!(
+            asked_ms(request.metadata()),
+            Ok(Some(..DEADLINE_DEFAULT_MS))
+        );
     let outcome = guarded(&permission, request, serve).await;
-    read_at.inspect(|read_at| permission.on_answer(*read_at));
+    // A deadline ends the wait for the work, but not all of the work.
+    let code = outcome.as_ref().err().map(Status::code);
+    if !(is_hasty && matches!(code, Some(Code::DeadlineExceeded | Code::Unavailable))) {
+        permission.on_answer();
+    }
     permission.named(outcome)
 }
 

@@ -6,7 +6,6 @@
 
 use super::request_scope::RequestScope;
 use super::request_trace::say_name;
-use super::rules::is_read_only;
 use super::user_request::{UserRequest, check_guarded};
 use crate::status;
 use rejoin_core::bucket::Properties;
@@ -18,7 +17,6 @@ use rejoin_security::roles::{Rights, Role};
 use rejoin_security::users::allowance::UserTurn;
 use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};
 
 const DEVELOPMENT_ADMIN: &str = "admin";
@@ -74,22 +72,34 @@ impl Permission {
 
     fn admit_user(&self, asked: &UserRequest, find_bucket: &BucketLookup) -> Result<(), Status> {
         let UserRequest { role, bucket, .. } = *asked;
-        let no_collection = || {
+        let lacks = |why: String| {
             let bucket = shown(bucket);
-            self.refuse(&AccessRefusal::NoCollection { role, bucket })
+            self.refuse(&AccessRefusal::NoCollection { role, bucket, why })
         };
-        let require = |collection| {
+        let permits = |collection| {
             let KnownCaller { access, caller, .. } = &*self.client;
             let is_granted = access.permits_user(caller, role, bucket, collection);
-            let is_granted = is_granted.map_err(|refusal| self.refuse(&refusal))?;
-            is_granted.then_some(()).ok_or_else(no_collection)
+            is_granted.map_err(|refusal| self.refuse(&refusal))
         };
         (asked.options.as_ref()).map_err(|refusal| self.refuse(refusal))?;
         // Before the bucket is looked up, so that a user cannot tell which others exist.
-        require(None)?;
+        if !permits(None)? {
+            return Err(lacks("the token's issuer has no such grant".to_owned()));
+        }
         let properties = find_bucket(bucket)?;
-        let collection = (properties.collection_separator).and_then(|it| asked.collection(it));
-        require(Some(collection.ok_or_else(no_collection)?))?;
+        let separator = (properties.collection_separator)
+            .ok_or_else(|| lacks("it has no collection separator".to_owned()))?;
+        let collection = asked.collection(separator).ok_or_else(|| {
+            lacks(format!(
+                "the request names no collection; the bucket's separator is `{separator}`"
+            ))
+        })?;
+        if !permits(Some(collection))? {
+            return Err(lacks(format!(
+                "no string in the token's claims grants the collection `{}`",
+                shown(&String::from_utf8_lossy(collection))
+            )));
+        }
         if role == Role::Write {
             check_guarded(bucket, &properties)?;
         }
@@ -100,22 +110,15 @@ impl Permission {
         self.client.user.is_some()
     }
 
-    /// Notes that an end user's request, which was read at this time, has its answer.
-    pub(crate) fn on_answer(&self, read_at: Instant) {
-        if let Some((turn, _)) = &self.client.user {
-            let is_write = !self.rule.is_some_and(is_read_only);
-            turn.on_answer(if is_write {
-                read_at.elapsed()
-            } else {
-                Duration::ZERO
-            });
-        }
+    /// Notes that an end user's request has been charged in full.
+    pub(crate) fn on_answer(&self) {
+        (self.client.user.iter()).for_each(|(turn, _)| turn.on_answer());
     }
 
-    /// Counts a response against an end user's rate.
-    pub(crate) fn charge(&self, response: &impl prost::Message) {
+    /// Counts bytes against an end user's rate. They are worked out only for such a caller.
+    pub(crate) fn charge(&self, bytes: impl FnOnce() -> usize) {
         if let Some((turn, _)) = &self.client.user {
-            turn.charge(response.encoded_len());
+            turn.charge(bytes());
         }
     }
 

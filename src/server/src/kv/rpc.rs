@@ -94,9 +94,6 @@ impl Kv for KvService {
             collection: asked.collection.clone(),
             ..Default::default()
         };
-        if asked.wait_ms > 0 {
-            permission.begin_wait()?;
-        }
         let mut timer = RequestTimer::new(&asked.bucket, Operation::Changes);
         let slot = connection
             .filter(|_| asked.wait_ms > 0)
@@ -106,14 +103,14 @@ impl Kv for KvService {
             Err(status::too_many(Reason::TooManyWatchers, error))
         } else {
             self.feeds
-                .serve(&self.host, asked, call_ms, &mut timer.at)
+                .serve(&self.host, &permission, asked, call_ms, &mut timer.at)
                 .await
         };
         // The caller may have lost its rights while it waited.
         permission.admit(&scope)?;
         timer.end(&self.node, &page);
         let mut response = Response::new(page?);
-        permission.charge(response.get_ref());
+        permission.charge(|| response.get_ref().encoded_len());
         if let Some(budget) = budget {
             let reservation = budget
                 .try_reserve(response.get_ref().encoded_len())

@@ -69,7 +69,7 @@ pub async fn serve_request<Q: Method>(
         deadline,
     };
     let mut response = serve(kv, &permission, call).await?;
-    permission.charge(response.get_ref());
+    permission.charge(|| response.get_ref().encoded_len());
     if let Some(budget) = budget.filter(|_| Q::IS_READ) {
         let reservation = reserve::<Q>(response.get_ref(), &budget)?;
         response.extensions_mut().insert(Arc::new(reservation));

@@ -13,7 +13,9 @@ use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::Context;
-use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Rejection, WriteKind};
+use rejoin_core::coordinator::request::{
+    GetRequest, PutError, PutReply, PutRequest, ReadOptions, Rejection, WriteKind,
+};
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::names::Key;
 use rejoin_sandbox::library::digest_of;
@@ -72,7 +74,7 @@ pub async fn apply(
             &mut request,
             &lookup::in_force(node, key.bucket().as_str())?.1,
         );
-        let stored = Box::pin(store(node, request, deadline, permission)).await;
+        let stored = Box::pin(store_for_user(node, request, deadline, permission)).await;
         stored.map_err(save::device_error)?
     } else {
         store(node, request, deadline, permission).await?
@@ -105,7 +107,11 @@ pub async fn delete(
     let mut request = wire::decode_delete(request).map_err(status::of_request)?;
     request.terms.is_forced = is_forced;
     let key = request.key.clone();
-    let reply = store(node, request, deadline, permission).await?;
+    let reply = if permission.is_user() {
+        Box::pin(store_for_user(node, request, deadline, permission)).await?
+    } else {
+        store(node, request, deadline, permission).await?
+    };
     let survivors = (reply.siblings > 0).then(|| survivors_warning(node, &key).to_owned());
     // The advice about large values and many siblings is for puts.
     let others = reply.warnings.iter().filter(|warning| {
@@ -206,6 +212,31 @@ fn omit_view(reply: &mut PutReply) {
     reply.context = Context::default();
     // Without a name it would be no context at all, and a delete that passed it would be blind.
     reply.context.fastest = Some(reply.coordinator.clone());
+}
+
+/// A small write to a large document is as much work as a large one, also if it is refused. So it counts with the stored size.
+async fn store_for_user(
+    node: &Node,
+    request: PutRequest,
+    deadline: Deadline,
+    permission: &Permission,
+) -> Result<PutReply, Status> {
+    let sent_bytes = request.version.size_bytes() + request.terms.base.len();
+    let get = GetRequest {
+        key: request.key.clone(),
+        options: ReadOptions {
+            r: Some(1),
+            pr: Some(0),
+            ..ReadOptions::default()
+        },
+    };
+    let charge = async {
+        if let Ok(found) = node.shards.get(get, deadline.left_ms()).await {
+            let stored_bytes: usize = found.siblings.iter().map(|(_, it)| it.size_bytes()).sum();
+            permission.charge(|| stored_bytes.saturating_sub(sent_bytes));
+        }
+    };
+    tokio::join!(charge, store(node, request, deadline, permission)).1
 }
 
 async fn store(

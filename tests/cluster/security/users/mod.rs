@@ -175,12 +175,18 @@ async fn one_users_excess_holds_up_nobody_else() {
     refused.is_problem(429, "RATE_LIMITED");
     assert_eq!(refused.header("retry-after"), "1");
     assert_eq!(
-        site.create(&bob, "lists/keys/user:bob/k", large)
+        site.create(&bob, "lists/keys/user:bob/k", large.clone())
             .await
             .status,
         204
     );
     site.get(&bob, key).await.is_problem(429, "RATE_LIMITED");
+    let (dee, own) = (token("dee"), "lists/keys/user:dee/k");
+    let created = site.create(&admin, own, large).await;
+    let small = json!({"from": {}, "to": {"n": 1}});
+    let saved = site.save(&dee, own, "1", created.header("rejoin-context"), small);
+    assert_eq!(saved.await.status, 204);
+    (site.get(&dee, "lists/keys/news/none").await).is_problem(429, "RATE_LIMITED");
     until("small requests use up the burst", async || {
         site.get(&cy, "lists/keys/news/none").await.status == 429
     })
@@ -210,9 +216,11 @@ async fn one_users_excess_holds_up_nobody_else() {
         .await
         .unwrap()
         .is_problem(429, "RATE_LIMITED");
-    let created = site.create(&eve, "lists/keys/user:eve/k", json!({}));
-    let (created, woken) = tokio::join!(created, waiting.collect::<Vec<_>>());
-    assert_eq!(created.status, 204);
+    let create = until("eve has room for a save", async || {
+        let created = site.create(&eve, "lists/keys/user:eve/k", json!({}));
+        created.await.status == 204
+    });
+    let ((), woken) = tokio::join!(create, waiting.collect::<Vec<_>>());
     assert!(woken.iter().all(|reply| reply.status == 200));
     site.node.end().await;
 }

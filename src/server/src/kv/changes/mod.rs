@@ -7,6 +7,7 @@ mod page;
 mod start;
 
 use crate::admission::deadline::Deadline;
+use crate::admission::permission::Permission;
 use crate::node::lookup;
 use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
@@ -44,6 +45,7 @@ impl FeedService {
     pub async fn serve(
         &self,
         host: &PluginHost,
+        permission: &Permission,
         mut asked: proto::ChangesRequest,
         call_ms: Option<u64>,
         read_at: &mut Instant,
@@ -78,6 +80,7 @@ impl FeedService {
             else {
                 return Ok(response);
             };
+            permission.begin_wait()?;
             let is_woken = timeout(left(wait_ms), waiter.woken()).await.is_ok();
             *read_at = Instant::now();
             if node.feed.is_closed() || (!is_woken && left(wait_ms).is_zero()) {
