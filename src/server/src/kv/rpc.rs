@@ -13,6 +13,7 @@ use crate::admission::permission::Permission;
 use crate::reason::Reason;
 use crate::status;
 use crate::telemetry::metrics::label::Operation;
+use bytes::Bytes;
 use prost::Message;
 use rejoin_wire::keys::decode_page;
 use rejoin_wire::proto::v1 as proto;
@@ -88,7 +89,10 @@ impl Kv for KvService {
         let budget = Arrived::budget_of(&request);
         let permission = Permission::of(&request)?;
         let connection = Arrived::use_of(&request);
-        let asked = request.into_inner();
+        let mut asked = request.into_inner();
+        // Copied, so that a waiting request does not keep the 8 KiB buffer that it was decoded from.
+        asked.cursor = Bytes::copy_from_slice(&asked.cursor);
+        asked.collection = asked.collection.as_deref().map(Bytes::copy_from_slice);
         let scope = proto::ChangesRequest {
             bucket: asked.bucket.clone(),
             collection: asked.collection.clone(),
